@@ -83,11 +83,8 @@ class Change:
             split -= {each.znode.path for each, _ in Writer(live, plan(created_empty=split)).too_large()}
         if split or (difference.is_move and not self.fits):
             writer = Writer(live, plan(deletes_last=difference.is_move, created_empty=split))
-            too_large = writer.too_large()
-        for write, size in too_large[:1]:
-            limit = "the server's limits.frame_bytes or jute.maxbuffer"
-            reason = f"{write.znode.path}: its request of {size} bytes is larger than {limit}"
-            raise Refusal(reason, "raise that limit, or choose paths without this znode")
+        if too_large:
+            writer.require_sizes()
         present.roles.require_for(writer.plan, is_dry_run=is_dry_run)
         self.writer, self.plan = writer, writer.plan
         self.is_atomic = self.fits and all(each.action is not Action.SET_ACL for each in self.plan.writes)

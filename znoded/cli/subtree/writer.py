@@ -25,7 +25,9 @@ from znoded.cli.progress import count_progress
 from znoded.cli.retries import Retrier
 from znoded.cli.subtree.acl_comparison import without_hashes
 from znoded.cli.subtree.frame_limit import SMALL_BYTES, FrameLimit
+from znoded.cli.subtree.logged_size import LoggedSize
 from znoded.cli.subtree.paths import parent_path
+from znoded.cli.subtree.refusal import Refusal
 from znoded.cli.subtree.tree_reader import LiveTree, Znode, missing_hint, wrong_version
 from znoded.cli.subtree.write_requests import Encoder, combined, decode_results, size_in_multi
 from znoded.cli.subtree.writes import CREATE, DELETE, SET_ACL, SET_VALUE, STEP, Action, Plan, Write
@@ -68,7 +70,8 @@ class Writer:
     def __init__(self, tree: LiveTree, plan: Plan) -> None:
         self.plan = plan
         self._tree = tree
-        self._limit = FrameLimit(tree)
+        self._limit, self._logged = FrameLimit(tree), LoggedSize(tree.connection)
+        self._empty_multi_bytes = MULTI_HEADER.size + self._logged.multi_bytes
         # In a multi, ZooKeeper 3.4 refuses create2, and later versions may answer it without the Stat.
         with_stats = set(map(_subject, plan.writes)) if plan.is_guarded and tree.connection.is_znoded else ()
         self._encoder = Encoder(tree.connection.chroot, with_stats)
@@ -100,19 +103,31 @@ class Writer:
 
     @cached_property
     def _sized(self) -> list[tuple[Write, int]]:
-        """Each planned write, with the bytes that it, or one of its steps, takes in a multi."""
-        return [(write, size_in_multi(self._requests(write))) for write in self.plan.writes]
+        """Each planned write, with the bytes that it, or one of its steps, takes in a multi or in the server's log."""
+        added_to = self._logged.added_to
+        return [(write, size_in_multi(self._requests(write)) + added_to(write)) for write in self.plan.writes]
 
     def fits_one_multi(self) -> bool:
-        """Return whether all writes but the setACLs fit into one request."""
+        """Return whether all writes but the setACLs fit into one request, and into one logged transaction."""
         sizes = (size * len(write.numbers) for write, size in self._sized if write.action is not SET_ACL)
-        return (size_bytes := sum(sizes) + MULTI_HEADER.size) <= MULTI_BYTES and self._limit.accepts(size_bytes)
+        return (size_bytes := sum(sizes) + self._empty_multi_bytes) <= MULTI_BYTES and self._limit.accepts(size_bytes)
 
     def too_large(self) -> list[tuple[Write, int]]:
         """Return the writes that exceed the server's limit even without a multi, with their sizes, largest first."""
         alone = [(write, size - MULTI_HEADER.size) for write, size in self._sized if size > SMALL_BYTES]
+        alone = [(write, size) for write, size in alone if size - self._logged.added_to(write) > SMALL_BYTES]
         alone.sort(key=itemgetter(1), reverse=True)
         return list(takewhile(lambda each: not self._limit.accepts(each[1]), alone))
+
+    def require_sizes(self) -> None:
+        """Raise Refusal if a write is `too_large`."""
+        for write, size in self.too_large()[:1]:
+            limit, advice = "the server's limits.frame_bytes or jute.maxbuffer", "choose paths without this znode"
+            if self._logged.added_to(write):
+                reason = f"{write.znode.path}: with the identities for `auth` in its ACL, it may be larger than {limit}"
+                raise Refusal(reason, f"name them in the ACL, or {advice}")
+            reason = f"{write.znode.path}: its request of {size} bytes is larger than {limit}"
+            raise Refusal(reason, f"raise that limit, or {advice}")
 
     def run(self, label: str, *, in_one_multi: bool = False) -> None:
         """Send the plan, with the progress bar `label`. Raises ClickException at an error that is not skipped."""
@@ -142,7 +157,7 @@ class Writer:
 
     def _batches(self, pace: BatchSize, in_one_multi: bool) -> Iterator[list[Write]]:
         """Split the writes into batches. SetACLs get separate batches, because a multi cannot contain them."""
-        batch, batch_bytes, paths = list[Write](), MULTI_HEADER.size, set[str]()
+        batch, batch_bytes, paths = list[Write](), self._empty_multi_bytes, set[str]()
         for write, size_bytes in self._each_step():
             is_acl = write.action is SET_ACL
             is_limited = is_acl or not in_one_multi
@@ -159,7 +174,7 @@ class Writer:
                 or not (is_acl or in_one_multi or self._limit.allows_batch(batch_bytes))
             ):
                 yield batch
-                batch, batch_bytes, paths = [], MULTI_HEADER.size + size_bytes, set()
+                batch, batch_bytes, paths = [], self._empty_multi_bytes + size_bytes, set()
             batch.append(write)
             paths.add(write.znode.path)
         if batch:

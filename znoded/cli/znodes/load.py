@@ -117,11 +117,12 @@ def load(
         loader = _Loader(tree, written, existing, rights)
         plan = loader.plan({each.path for each in written}.difference(each.path for each in entries))
         roles.require_for(plan, loader.extended, is_dry_run=dry_run)
+        writer = loader.writer(plan)
         if written and not dry_run:
             loader.require_rights(plan, present)
             if missing_chroot[1:]:
                 create_path(tree, missing_chroot[-2])
-            loader.run(plan, counters)
+            loader.run(writer, counters)
     if as_json:
         print_json(counts)
     else:
@@ -237,15 +238,20 @@ class _Loader:
         except (BadVersionError, *_SKIPPED) as error:
             return isinstance(error, NoAuthError)
 
-    def run(self, plan: Plan, counters: Mapping[str, int]) -> None:
-        """Write the entries by their `plan`, and advance the sequence counters to `counters`."""
+    def writer(self, plan: Plan) -> Writer:
+        """Return the writer for `plan`. Raises Refusal if a write is too large for the server."""
+        writer = Writer(self._tree, plan)
+        if split := {each.znode.path for each, _ in writer.too_large()} & self.extended.keys():
+            writer = Writer(self._tree, plan.creating_empty(split))
+        writer.require_sizes()
+        return writer
+
+    def run(self, writer: Writer, counters: Mapping[str, int]) -> None:
+        """Write the entries, and advance the sequence counters to `counters`."""
         if self.extended:
             self._require_login()
             self._tree.result(lambda: self._tree.client.add_auth_async(DIGEST.text, f"{USER}:{self._password}"))
         try:
-            writer = Writer(self._tree, plan)
-            if split := {each.znode.path for each, _ in writer.too_large()} & self.extended.keys():
-                writer = Writer(self._tree, writer.plan.creating_empty(split))
             writer.run("loading")
             if writer.refusal:
                 raise writer.refusal
