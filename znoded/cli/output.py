@@ -95,6 +95,15 @@ def print_json(value: object, *, one_line: bool = False) -> None:
     print(json.dumps(value, indent=None if one_line else 2))
 
 
+def print_json_list(items: Iterable[object]) -> None:
+    """Print a list as `print_json` does, holding only one item at a time."""
+    start = "["
+    for item in items:
+        print(start, json.dumps(item, indent=2).replace("\n", "\n  "), sep="\n  ", end="")
+        start = ","
+    print("[]" if start == "[" else "\n]")
+
+
 def warn(text: str) -> None:
     """Print one line on standard error."""
     print(printable(text), file=sys.stderr)

@@ -30,7 +30,10 @@ def test_any_shape_comes_in_tree_order_however_far_it_reads_ahead(scene, monkeyp
             f"{chance.choice(paths[-chance.choice([3, 60]) :])}/{chance.choice(['a', 'a-', 'a.', 'é'])}{number}"
         )
     tree, skipped, depth = create(scene, paths), chance.choice(paths[1:]), chance.choice([None, None, 0, 1, 3])
-    tree.batch_size = chance.choice([1, 2, 7, 128])
+    monkeypatch.setattr(LiveTree, "batch_size", chance.choice([1, 2, 7, 128]))
+    monkeypatch.setattr(repeats, "REPLY_BYTES", chance.choice([1, 300, 1 << 20]))
+    monkeypatch.setattr(walk, "MAX_AHEAD_BYTES", chance.choice([0, 100, 1 << 20]))
+    monkeypatch.setattr(walk, "MIN_LEVEL_BYTES", chance.choice([0, 30]))
     monkeypatch.setattr(walk, "MAX_LISTED_AHEAD", chance.choice([1, 5, 1000]))
     found = Walk(tree, "/t", full=True, depth=depth, skips=skipped.__eq__)
     assert [(znode.path, znode.value, names) for znode, names in found] == [

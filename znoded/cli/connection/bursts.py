@@ -6,6 +6,7 @@ The server sees ordinary pipelined requests, so this works with every ZooKeeper.
 
 from __future__ import annotations
 
+import math
 import ssl
 import struct
 from collections.abc import Callable, Iterator, Sequence
@@ -23,6 +24,9 @@ Request = tuple[int, bytes]
 #: An error code, or 0 and the encoded record.
 Reply = tuple[int, bytes]
 
+#: Stands for a reply that was discarded to save memory. No server sends this code.
+DISCARDED: Reply = (1 << 31, b"")
+
 RECEIVE_BYTES = 256 * 1024
 MAX_XID = (1 << 31) - 1
 _REQUEST = struct.Struct(">iii")  # frame length, xid, op
@@ -38,8 +42,16 @@ class Burst:
 
     type = None
 
-    def __init__(self, client: KazooLike, requests: Sequence[Request], timeout_s: float) -> None:
-        """Send one or more requests. The timeout is for each reply, since a tenant's rate limit can space them out."""
+    def __init__(
+        self, client: KazooLike, requests: Sequence[Request], timeout_s: float, max_bytes: float = math.inf
+    ) -> None:
+        """Send one or more requests. The timeout is for each reply, since a tenant's rate limit can space them out.
+
+        Once the replies have `max_bytes`, the later ones are DISCARDED. Leaving them in the socket would block pings.
+        """
+        self.max_bytes = max_bytes
+        #: The size of the replies so far, including the discarded ones.
+        self.reply_bytes = 0
         self.requests = requests
         self.replies: list[Reply] = []
         self.first_xid = 0
@@ -138,6 +150,7 @@ class _Transport:
     def _take_replies(self, burst: Burst, data: bytes, at: int) -> int:
         """Append the burst's replies that `data` has from `at` on, and return the position after them."""
         replies, unpack, size, last_zxid = burst.replies, _REPLY.unpack_from, len(data), 0
+        start, count = at, len(replies)
         for expected in range(burst.first_xid + len(replies), burst.first_xid + len(burst.requests)):
             if size - at < _REPLY.size:
                 break
@@ -147,6 +160,9 @@ class _Transport:
             replies.append((error, data[at + _REPLY.size : (at := at + 4 + length)]))
             if zxid > 0:
                 last_zxid = zxid
+        if burst.reply_bytes >= burst.max_bytes:
+            replies[count:] = [DISCARDED] * (len(replies) - count)
+        burst.reply_bytes += at - start
         self._client.last_zxid = last_zxid or self._client.last_zxid
         if len(replies) == len(burst.requests):
             self._client._pending.popleft()[1].set(None)

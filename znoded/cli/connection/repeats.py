@@ -4,13 +4,14 @@ from __future__ import annotations
 
 import math
 import time
+from collections import deque
 from collections.abc import Callable, Iterable, Iterator
 from contextlib import suppress
 from typing import Any, cast
 
 from kazoo import exceptions
 
-from znoded.cli.connection.bursts import Burst, Reply, Request
+from znoded.cli.connection.bursts import DISCARDED, Burst, Reply, Request
 from znoded.cli.connection.kazoo_errors import CONNECTION_LOST, ERRORS
 from znoded.cli.connection.session_factory import STATE_POLL_S
 from znoded.cli.connection.zk_client import Connection
@@ -23,46 +24,67 @@ MAX_REPEATS = 5
 BURST_READS = 128
 #: A burst of reads ends at this size of its requests, which the buffers of any socket hold.
 BURST_BYTES = 32 * 1024
+#: The replies to a burst should have about this size. It keeps at most twice as much, and one more reply.
+REPLY_BYTES = 2 << 20
 _LOST_CODES = frozenset(each.code for each in CONNECTION_LOST)
 
 
-def read_replies(connection: Connection, client: KazooLike, requests: Iterable[Request]) -> Iterator[Reply]:
-    """Yield the reply to each read, in order. Those that a lost connection leaves unanswered are sent again.
+class ReadWindow:
+    """Adapts the number of reads in a burst to the size of the last replies, so that few have to be discarded."""
+
+    def __init__(self) -> None:
+        self.size = BURST_READS
+
+    def adjust(self, burst: Burst) -> None:
+        """Shrink the window after large replies. Let it double after a full burst of small ones."""
+        fitting = max(len(burst.requests) * REPLY_BYTES // max(burst.reply_bytes, 1), 1)
+        if burst.reply_bytes > REPLY_BYTES or len(burst.requests) >= self.size:
+            self.size = min(fitting, 2 * self.size, BURST_READS)
+
+
+def read_replies(
+    connection: Connection, client: KazooLike, requests: Iterable[Request], window: ReadWindow | None = None
+) -> Iterator[Reply]:
+    """Yield the reply to each read, in order. A read is sent again if its reply is lost or discarded.
 
     The next burst is on its way while the caller handles the replies to the last.
     """
-    replies = list[Reply]()
-    for reads in _bursts(requests):
-        burst = Burst(client, reads, connection.timeout_s)
+    unsent, again, replies = iter(requests), deque[Request](), list[Reply]()
+    window, retrier = window or ReadWindow(), Retrier(count=MAX_REPEATS)
+    while reads := _next_burst(again, unsent, window.size):
+        burst = Burst(client, reads, connection.timeout_s, 2 * REPLY_BYTES)
         yield from replies
-        replies, retrier = [], Retrier(count=MAX_REPEATS)
-        while error := _collect(burst, replies):
-            if len(reads) - len(replies) < len(burst.requests):
-                retrier.reset()
+        replies = []
+        error = _collect(burst, replies)
+        again.extendleft(reversed(reads[len(replies) :]))
+        if replies:
+            retrier.reset()
+            window.adjust(burst)
+        if error:
             if not (isinstance(error, CONNECTION_LOST) and retrier.pause()):
                 yield from replies
                 raise error
             wait_for_reconnect(connection, client)
-            burst = Burst(client, reads[len(replies) :], connection.timeout_s)
     yield from replies
 
 
-def _bursts(requests: Iterable[Request]) -> Iterator[list[Request]]:
-    burst, size_bytes = [], 0
-    for request in requests:
+def _next_burst(again: deque[Request], unsent: Iterator[Request], count: int) -> list[Request]:
+    """Take up to `count` requests, first those to send `again`."""
+    burst, size_bytes = list[Request](), 0
+    while len(burst) < count and size_bytes < BURST_BYTES:
+        if (request := again.popleft() if again else next(unsent, None)) is None:
+            break
         burst.append(request)
         size_bytes += len(request[1])
-        if len(burst) == BURST_READS or size_bytes >= BURST_BYTES:
-            yield burst
-            burst, size_bytes = [], 0
-    if burst:
-        yield burst
+    return burst
 
 
 def _collect(burst: Burst, replies: list[Reply]) -> Exception | None:
-    """Append the replies to a burst, and return the error that cut them short, if any."""
+    """Append a burst's replies up to the first discarded one, and return the error that cut them short, if any."""
     try:
         for reply in burst:
+            if reply is DISCARDED:
+                break
             if reply[0] in _LOST_CODES:
                 raise exceptions.EXCEPTIONS[reply[0]]()
             replies.append(reply)

@@ -68,14 +68,14 @@ class _CheckedTree(LiveTree):
         self._listed_pzxids: list[int] = []
 
     def read(self, paths: Iterable[str], *, full: bool = False) -> Iterator[Znode]:
-        unread = len(paths := list(paths))
-        for znode in super().read(paths, full=full):
-            unread -= znode.stat is not None
+        expected = iter(paths := list(paths))
+        for znode in super().read(paths, full=full):  # the caller may stop at any znode
+            self._is_proved &= next(expected) == znode.path and znode.stat is not None
             if znode.stat and not znode.stat.ephemeral_owner:
                 self._stats.setdefault(znode.path, znode.stat)
                 self._is_proved &= max(znode.stat.mzxid, znode.stat.pzxid) <= self._revision
             yield znode
-        self._is_proved &= not unread
+        self._is_proved &= next(expected, None) is None
 
     def _note_reply(self, op: int, record: bytes) -> None:
         if not record:

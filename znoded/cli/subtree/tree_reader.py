@@ -16,7 +16,7 @@ from kazoo.protocol.serialization import read_acl
 
 from znoded.cli.connection.bursts import Reply
 from znoded.cli.connection.kazoo_errors import CONNECTION_LOST, ERRORS, RequestFailed, errors_for, failure
-from znoded.cli.connection.repeats import BURST_READS, read_replies, repeated_result
+from znoded.cli.connection.repeats import ReadWindow, read_replies, repeated_result
 from znoded.cli.connection.zk_client import Connection
 from znoded.cli.output import session_text, warn
 from znoded.cli.subtree.paths import child_path
@@ -63,8 +63,11 @@ class TreeReader(Protocol):
     """Read access to a live, past or backed-up tree. Its methods raise ClickException, or Kazoo's connection errors."""
 
     connection: Connection
-    #: How many znodes a walk should ask for at once.
-    batch_size: int = 1
+
+    @property
+    def batch_size(self) -> int:
+        """How many znodes a walk should ask for at once."""
+        return 1
 
     def read(self, paths: Iterable[str], *, full: bool = False) -> Iterator[Znode]:
         """Yield the znodes at `paths` in order, skipping missing ones. `full` also reads values and ACLs."""
@@ -88,11 +91,14 @@ class TreeReader(Protocol):
 class LiveTree(TreeReader):
     """Reads the current tree through a Kazoo client. A walk is not a snapshot: it sees concurrent changes."""
 
-    batch_size = BURST_READS
-
     def __init__(self, connection: Connection, client: KazooLike) -> None:
         self.connection = connection
         self.client = client
+        self._window = ReadWindow()
+
+    @property
+    def batch_size(self) -> int:
+        return self._window.size
 
     def read(self, paths: Iterable[str], *, full: bool = False) -> Iterator[Znode]:
         return self.read_with(paths, lambda _: (GET_DATA, GET_ACL) if full else (EXISTS,))
@@ -155,7 +161,7 @@ class LiveTree(TreeReader):
             for path, ops in reads
             for op in ops
         )
-        return read_replies(self.connection, self.client, requests)
+        return read_replies(self.connection, self.client, requests, self._window)
 
     def explain_move(self, failed: RequestFailed) -> RequestFailed:
         """Return a clearer error if a tenant move caused the failure, or else `failed`."""

@@ -14,6 +14,8 @@ from znoded.cli.subtree.tree_reader import Listing, TreeReader, Znode
 
 #: Parents are listed ahead until they have so many children together.
 MAX_LISTED_AHEAD = 10_000
+#: The values that are read ahead have at most this size. Beyond it, each level may still hold a few small ones.
+MAX_AHEAD_BYTES, MIN_LEVEL_BYTES = 8 << 20, 64 << 10
 
 
 class _Level:
@@ -54,6 +56,7 @@ class Walk:
         self._left_out = None if system or tree.connection.chroot else SYSTEM
         self._skips = skips
         self._label = label
+        self._ahead_bytes = 0
         self.denied: list[str] = []
 
     def __iter__(self) -> Iterator[tuple[Znode, list[str]]]:
@@ -70,6 +73,7 @@ class Walk:
         levels, depth = [_Level()], 0
         levels[0].znodes += tops
         levels[0].siblings_left = len(levels[0].znodes)
+        self._ahead_bytes = sum(len(each.value or b"") for each in levels[0].znodes if each)
         with count_progress(self._label, None, bool(self._label)) as advance:
             while depth >= 0:
                 level = levels[depth]
@@ -81,6 +85,8 @@ class Walk:
                     advance(self._read(level))
                 if (znode := level.znodes.popleft()) is None:
                     continue
+                if znode.value:
+                    self._ahead_bytes -= len(znode.value)
                 names: Listing = []
                 if znode.stat and znode.stat.num_children and depth != self._depth:
                     depth += 1
@@ -98,9 +104,18 @@ class Walk:
                 yield znode, names
 
     def _read(self, level: _Level) -> int:
-        """Read the level's next znodes, and return how many there are."""
+        """Read the level's next znodes, as far as their values fit, and return how many there are."""
         paths = [level.unread.popleft() for _ in range(min(len(level.unread), self._tree.batch_size))]
-        found = {znode.path: znode for znode in self._tree.read(paths, full=self._full)}
+        found, max_bytes = dict[str, Znode](), max(MAX_AHEAD_BYTES, self._ahead_bytes + MIN_LEVEL_BYTES)
+        for znode in self._tree.read(paths, full=self._full):
+            if znode.value:
+                if found and self._ahead_bytes + len(znode.value) > max_bytes:
+                    count = paths.index(znode.path)
+                    level.unread.extendleft(reversed(paths[count:]))
+                    paths = paths[:count]
+                    break
+                self._ahead_bytes += len(znode.value)
+            found[znode.path] = znode
         level.znodes += map(found.get, paths)
         return len(found)
 

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import sys
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
 
 import click
 
@@ -16,6 +16,7 @@ from znoded.cli.output import (
     json_option,
     preview,
     print_json,
+    print_json_list,
     print_line,
     print_table,
     printable,
@@ -80,10 +81,10 @@ def _colour(znode: Znode) -> str:
 @reader_options
 def tree_(tree: TreeReader, path: str, depth: int | None, values: bool, as_json: bool) -> int:
     """Show a subtree. In a pipe it prints one full path per line."""
-    is_silent = as_json or (sys.stdout.seekable() and not is_terminal())  # a bar would garble a pager's screen
+    is_silent = sys.stdout.seekable() and not is_terminal()  # a bar would garble a pager's screen
     walk = Walk(tree, path, full=values, depth=depth, label="reading" if is_silent else "")
     if as_json:
-        print_json([_fields(znode, values) for znode, _ in walk])
+        print_json_list(_fields(znode, values) for znode, _ in walk)
     elif is_terminal():
         _draw(walk, values)
     elif values:
@@ -139,18 +140,26 @@ def get(tree: TreeReader, paths: Sequence[str], as_json: bool) -> int:
 
 def _get_several(tree: TreeReader, paths: Sequence[str], as_json: bool) -> int:
     """Print the znodes that can be read, name the others, and return the exit status."""
-    znodes = list(tree.read(paths, full=True))
+    found, denied = set[str](), list[str]()
+
+    def readable() -> Iterator[Znode]:
+        for znode in tree.read(paths, full=True):
+            found.add(znode.path)
+            if znode.stat:
+                yield znode
+            else:
+                denied.append(znode.path)
+
     if as_json:
-        print_json([_fields(znode, with_value=True) for znode in znodes if znode.stat])
-    for znode in (each for each in znodes if each.stat and not as_json):
+        print_json_list(_fields(znode, with_value=True) for znode in readable())
+    for znode in () if as_json else readable():
         print_line(znode.path, "bold")
         sys.stdout.flush()  # the value bypasses the text buffer
         _print_value(znode.value, end=b"\n")
     sys.stdout.flush()
-    found = {znode.path for znode in znodes}
     for count, path in enumerate(missing := [each for each in paths if each not in found]):
         warn(f"{path}: no such znode{missing_hint(tree, path) if count < MAX_HINTS else ''}")
-    return report_denied(tree, [znode.path for znode in znodes if not znode.stat]) or int(bool(missing))
+    return report_denied(tree, denied) or int(bool(missing))
 
 
 def _print_value(value: bytes | None, end: bytes = b"") -> None:

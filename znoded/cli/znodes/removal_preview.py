@@ -33,7 +33,7 @@ def print_plan(tree: LiveTree, plan: Plan, recursive: bool, as_json: bool) -> No
             paths.append(path)
             deleted_children[parent_path(path)] += 1
     parents = tree.read(sorted(deleted_children), full=True)
-    if guarded := [each for each in parents if each.stat and not is_open(each.acl)]:
+    if guarded := [each._replace(value=None) for each in parents if each.stat and not is_open(each.acl)]:
         rights = Rights.of(tree.connection, tree.client)
         for parent in guarded:
             warn_if_forbidden(rights, parent, Perm.DELETE)
