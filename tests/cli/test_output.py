@@ -112,7 +112,7 @@ def test_watch_gives_exact_paths_and_escaped_values(znoded_server):
 
 
 @pytest.mark.skipif(sys.platform != "linux", reason="other systems always use UTF-8")
-def test_an_encoding_that_lacks_a_character_gets_one_warning_with_the_way_out(znoded_server):
+def test_an_encoding_that_lacks_a_character_ends_a_listing_with_the_way_out(znoded_server):
     with connected(znoded_server.hosts) as client:
         for path in "/plain/a", *PATHS:
             client.create(path, "\u5728".encode(), makepath=True)
@@ -120,11 +120,13 @@ def test_an_encoding_that_lacks_a_character_gets_one_warning_with_the_way_out(zn
     def run(*arguments, utf8="0"):
         locale = {"LC_ALL": "C", "PYTHONCOERCECLOCALE": "0", "PYTHONUTF8": utf8}
         with Znoded(znoded_server.hosts).process(*arguments, **locale) as process:
-            return process.communicate()
+            return (*process.communicate(), process.returncode)
 
-    out, err = run("find", "/n")
-    assert (out.count("\n"), err.count("\n")) == (len(PATHS) + 1, 1)
-    assert "PYTHONUTF8=1" in err
+    for command in ["find", "--delete"], ["ls"], ["ls", "-l"], ["tree"], ["tree", "--values"]:
+        _, err, status = run(*command, "/n")
+        assert (status, err.count("\n"), "PYTHONUTF8=1" in err) == (1, 1, True)
+    out, err, status = run("acl", "-r", "/n")
+    assert (out.count("\n"), err.count("\n"), status) == (len(PATHS) + 1, 1, 0)
     assert run("tree", "/plain", "--values")[1] == ""
-    out, err = run("find", "/n", utf8="1")
+    out, err, _ = run("find", "/n", utf8="1")
     assert (set(out.split("\n")), err) == ({"/n", *PATHS, ""}, "")

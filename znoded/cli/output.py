@@ -80,6 +80,17 @@ def _with_names(text: str) -> str:
     return text
 
 
+def exact(name: str) -> str:
+    """Return a name or path for a listing. Raises ClickException if a pipe's encoding would have to escape it."""
+    if not (name.isascii() or is_terminal()):
+        try:
+            name.encode(sys.stdout.encoding or "utf-8")
+        except UnicodeEncodeError:
+            advice = "set PYTHONUTF8=1, or give --json"
+            raise click.ClickException(f"{name!a} cannot be printed in {sys.stdout.encoding}; {advice}") from None
+    return name
+
+
 @cache
 def _warn_of_encoding(encoding: str) -> None:
     warn(f"warning: characters that {encoding} lacks are escaped, so no command takes such a path; set PYTHONUTF8=1")

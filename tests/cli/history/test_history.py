@@ -143,9 +143,12 @@ def test_what_is_not_listed_is_counted_over_all_pages(scene, monkeypatch):
     oldest = scene.put({"/quiet": ""})
     forget(scene.server)
     assert scene.run("history", "/quiet") == (0, [], [f"/quiet {oldest}"])
+    assert scene.run("history", "/quiet", "--since", oldest).status == 0
+    assert scene.run("history", "/quiet", "--since", oldest - 1).status == 1
     for value in ("", "bob"), "1", "2":
         scene.put({"/hidden": value})
     scene.server.rewrite("/znode/history", lambda page: page | {"omitted": 4})
+    assert scene.run("history", "/quiet").status == 1
     assert scene.run("history", "/hidden") == (1, [], ["/hidden 8", "/hidden 3"])
     assert scene.run("history", "/", "-r") == (1, [], ["/"])
 

@@ -174,6 +174,20 @@ def test_counters_since_the_revision_are_asked_for_in_parts(scene, monkeypatch):
     assert [body.count(b"/chroot") for body in scene.server.sent("/znode/counters")] == [3, 2]
 
 
+@pytest.mark.parametrize("is_emptied", [False, True])
+def test_a_queue_from_a_backup_before_the_history_may_not_repeat_numbers_unasked(scene, backed_up, is_emptied):
+    with connected(backed_up.address) as client:
+        path = client.create("/chroot/q/jobs/job-", sequence=True, makepath=True)
+        if is_emptied:
+            client.delete(path)
+    scene.advance("/other", 5)
+    forget(scene.server)
+    command = "revert", "/q", "--from-backup", "folder", "-y"
+    with backup_of(backed_up, scene.server.cluster_id):
+        assert scene.refusal(*command)[0].startswith("/q/jobs ")
+        assert scene.run(*command, "--allow-sequence-reuse").status == 0
+
+
 def test_a_backup_gets_the_counters_of_the_whole_history_and_names_what_is_unknown(scene, backed_up):
     scene.advance("/q", 3)
     scene.delete("/q")

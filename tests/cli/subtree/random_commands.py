@@ -61,6 +61,8 @@ class Case(NamedTuple):
     stdin: bytes = b""
     #: Whether it may also refuse, because it has to fit into one request.
     may_be_too_large: bool = False
+    #: The znodes whose kinds it has to keep. It refuses if one exists as another kind.
+    sources: dict | None = None
 
 
 def below(tree, top):
@@ -220,6 +222,7 @@ class Run:
             or any(self.room(path, node) < 0 for path, node in without(after, self.tree).items())
         ):
             return case
+        case = case._replace(sources=copies)
         if name == "cp":
             return case._replace(after=after)
         if len(copies) < len(originals) or any(after[path].acl != node.acl for path, node in self.tree.items()):
@@ -302,9 +305,8 @@ class Run:
         for path, node in self.tree.items():
             old = without(old, below(old, path)) if node.is_ephemeral else old
         extra = [path for path, node in below(self.tree, root).items() if path not in old and not node.is_ephemeral]
-        return Case(
-            ["revert", "--to", revision, "--yes", "--widen-acls"], [root], pruned(written(self.tree, old), extra)
-        )
+        words = ["revert", "--to", revision, "--yes", "--widen-acls"]
+        return Case(words, [root], pruned(written(self.tree, old), extra), sources=old)
 
     def draw(self, name):
         """Return a case after which every znode still fits a plain create, and a chroot for it."""
@@ -319,7 +321,8 @@ class Run:
             levels.pop()  # these never delete the chroot itself
         chroot = "/".join(levels[: self.random.choice([1, len(levels), self.random.randint(1, len(levels))])])
         is_refused = name == "apply" and chroot and chroot not in self.tree
-        return case._replace(after=None) if is_refused else case, chroot
+        changes_kind = any(self.tree.get(path, node).kind != node.kind for path, node in (case.sources or {}).items())
+        return case._replace(after=None) if is_refused or changes_kind else case, chroot
 
     def step(self, name):
         while len(self.tree) < 8:

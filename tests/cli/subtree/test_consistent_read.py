@@ -61,7 +61,7 @@ def test_the_history_gives_one_revision_of_a_tree_that_never_rests(bank, tmp_pat
     bank.server.before(("/znode", "/znode/subtree", Op.GET_DATA), transfers(bank), times=ALWAYS)
     assert (dumped(bank), bank.state() != START) == (START, True)
     was = bank.state()["/bank/z"]
-    assert bank.znoded("dump", "/bank", "--directory", tmp_path).status == 0
+    assert bank.znoded("dump", "/bank", "--allow-loss", "--directory", tmp_path).status == 0
     assert ((tmp_path / "z").read_text(), bank.state()["/bank/z"] != was) == (was, True)
 
 
@@ -144,7 +144,7 @@ def test_locks_and_writes_elsewhere_cause_no_second_read(zookeeper, tmp_path):
     zookeeper.server.before((Op.GET_DATA, Op.GET_CHILDREN2, Op.EXISTS), hand_over, times=ALWAYS)
     assert (dumped(zookeeper).items() >= START.items(), reads(zookeeper)) == (True, 1)
     midway(zookeeper, lambda: client.create("/bank/a/job-", sequence=True), ALWAYS)
-    assert zookeeper.znoded("dump", "/bank", "--directory", tmp_path, "--exclude", "job-*").status == 0
+    assert zookeeper.znoded("dump", "/bank", "--allow-loss", "--directory", tmp_path, "--exclude", "job-*").status == 0
 
 
 @pytest.mark.parametrize("is_idle", [False, True])
@@ -159,7 +159,7 @@ def test_an_old_subtree_or_an_idle_cluster_needs_no_check(zookeeper, is_idle):
 def test_a_tree_that_never_rests_is_refused_and_nothing_is_written(zookeeper, tmp_path):
     midway(zookeeper, transfers(zookeeper), ALWAYS)
     (file := tmp_path / "file").write_text("old")
-    for number, options in enumerate([(), ("--output", file), ("--directory", tmp_path / "new")], 1):
+    for number, options in enumerate([(), ("--output", file), ("--allow-loss", "--directory", tmp_path / "new")], 1):
         done = zookeeper.znoded("dump", "/bank", *options)
         assert (done.status, done.out, reads(zookeeper)) == (1, "", number * MAX_READS)
         assert "last at /bank/a" in done.err

@@ -11,7 +11,7 @@ from znoded.cli.subtree.writer import BATCH_BYTES, MULTI_BYTES, Writer
 from znoded.cli.subtree.writes import CREATE, Plan, Write
 from znoded.jute.ops import Op
 
-LONG_LOGIN = f"digest:{'n' * 20_000}:pw"
+LONG_LOGIN = f"digest:{'n' * 900}:pw"
 
 
 def creates(count, entries, value=b""):
@@ -22,11 +22,11 @@ def creates(count, entries, value=b""):
 @pytest.mark.parametrize(
     ("login", "count", "entries", "fits_zookeeper"),
     [
-        (ANN[1], 200, "auth", True),
+        (ANN[1], 220, "auth", True),
         (ANN[1], 200, "auth auth:r", False),
         (ANN[1], 300, "auth", False),
         (ANN[1], 3000, "ann", True),
-        (LONG_LOGIN, 60, "auth", False),
+        (LONG_LOGIN, 220, "auth", False),
     ],
     ids=lambda each: str(each)[:12],
 )

@@ -1,6 +1,8 @@
 """The walk over a subtree: its order, and how many round trips it takes."""
 
+import json
 import random
+import tracemalloc
 from unittest.mock import patch
 
 import pytest
@@ -64,3 +66,30 @@ def test_znodes_that_vanish_while_it_reads_ahead_do_not_shift_the_others(scene):
     scene.server.before(Op.GET_CHILDREN2, lambda: scene.delete("/t/b"), containing="/t/b")
     scene.server.before(Op.EXISTS, lambda: scene.delete("/t/a/2", "/t/c/1"), containing="/t/a/1")
     assert scene.znoded.ok("tree", "/t").split() == ["/t", "/t/a", "/t/a/1", "/t/c", "/t/c/2"]
+
+
+@pytest.mark.parametrize("shape", ["wide", "deep"])
+def test_few_large_values_are_held_even_after_many_small_ones(scene, monkeypatch, shape):
+    value = bytes(100_000)
+    monkeypatch.setattr(repeats, "REPLY_BYTES", 2 * len(value))
+    monkeypatch.setattr(walk, "MAX_AHEAD_BYTES", 8 * len(value))
+    scene.fill("/t", 300)
+    for number in range(120):
+        parent = "/t" if shape == "wide" else "/t" + "/a" * (number // 3)
+        scene.client.create(f"{parent}/large-{number}", value, makepath=True)
+    tree, held_bytes, count = LiveTree(Connection(scene.hosts), scene.client), 0, 0
+    tracemalloc.start()
+    try:
+        for znode, _ in Walk(tree, "/t", full=True):
+            count += znode.value == value
+            held_bytes = max(held_bytes, tracemalloc.get_traced_memory()[0])
+    finally:
+        tracemalloc.stop()
+    assert (count, held_bytes < 30 * len(value)) == (120, True), held_bytes
+
+
+def test_a_streamed_list_is_printed_like_any_other(scene):
+    scene.put({"/t/a": "two\nlines"})
+    for command in ["tree", "/t", "--values"], ["get", "/t", "/t/a"], ["get", "/x", "/y"]:
+        out = scene.znoded(*command, "--json").out
+        assert out == json.dumps(json.loads(out), indent=2) + "\n"

@@ -1,5 +1,6 @@
 """What `find --older-than` proves without a history. A test class inherits these and supplies the fixture `hosts`."""
 
+import json
 import time
 from types import SimpleNamespace
 
@@ -12,6 +13,13 @@ from znoded.cli.connection.zk_client import Connection
 from znoded.cli.znodes import older_than
 
 FIND = ("find", "/locks", "--empty", "--older-than", "1h")
+
+
+def doubtful(znoded):
+    """Return the report of a search that fails because it cannot date every znode."""
+    done = znoded(*FIND, "--json")
+    assert done.status == 1, done
+    return json.loads(done.out)
 
 
 def use(client, lock):
@@ -40,9 +48,9 @@ class OlderThanCases(Chrooted):
         use(client, "/locks/unknown")
         client.create("/locks/new")
         use(client, "/locks/busy")
-        assert znoded.json(*FIND)["unproved"] == ["/locks/unknown"]
+        assert doubtful(znoded)["unproved"] == ["/locks/unknown"]
         done = znoded(*FIND, "--delete")
-        assert (done.status, done.out.split()) == (0, ["/locks/abandoned", "/locks/leaf"])
+        assert (done.status, done.out.split()) == (1, ["/locks/abandoned", "/locks/leaf"])
         assert "left out 1 znode of unproved age" in done.err
 
     @pytest.mark.parametrize("witness", ["/locks/other", "/far/a/b", "-beside-the-chroot"])
@@ -60,4 +68,4 @@ class OlderThanCases(Chrooted):
         client.create("/witness")
         pass_an_hour()
         monkeypatch.setattr(older_than, "MAX_STATS", 2)
-        assert znoded.json(*FIND)["unproved"] == ["/locks/abandoned"]
+        assert doubtful(znoded)["unproved"] == ["/locks/abandoned"]

@@ -110,7 +110,8 @@ class SubtreeCommands(Chrooted):
         assert stat.cversion + stat.numChildren == 2 * 4
         client.create("/hashed", acl=[*ONLY_ANN, *READ_ONLY])
         assert "password hashes" in znoded.fails("cp", "/hashed", "/c")
-        assert "-r copies them" in znoded("cp", "/a", "/d").err
+        assert "-r copies them" in znoded.fails("cp", "/a", "/d")
+        znoded.ok("cp", "/a", "/d", "--no-children")
         assert (client.exists("/c"), client.get_children("/d")) == (None, [])
 
     def test_cp_and_mv_overwrite_only_when_asked(self, znoded, client, original):

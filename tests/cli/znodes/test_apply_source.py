@@ -468,7 +468,7 @@ class TestCommand(Chrooted):
             assert (state(client, "/a"), "/a/secret (left out" in done.err) == (was, True)
         for old, new in (b"permission", b"redacted"), (b"2147483647", b"0"):
             assert parse_dump(dump.replace(old, new)).denied == ["/secret"]
-        done = znoded("load", "/b", stdin=dump)
+        done = znoded("load", "/b", "--skip-denied", stdin=dump)
         assert (client.get_children("/b"), "/b/secret" in done.err) == (["open"], True)
         znoded.ok("apply", "/a", "-", "--prune", "--delete", "/a/secret/child", *ANN, stdin=dump)
         assert client.get_children("/a/secret") == []

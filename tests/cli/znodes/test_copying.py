@@ -36,8 +36,10 @@ def test_mv_counts_each_znode_once(scene):
 
 def test_a_single_znode_may_be_copied_within_its_subtree(scene):
     scene.put(was := SOURCE | {"/a/hidden": ("", "bob")})
-    done = scene.znoded("cp", "/a", "/a/new")
-    assert (done.out, facts(done.err), scene.counter("/a/new")) == ("", ["/a"], 0)
+    assert scene.refusal("cp", "/a", "/a/new") == ["/a"]
+    assert scene.znoded("cp", "/a", "/new", "-r", "--no-children").status == 2
+    done = scene.znoded("cp", "/a", "/a/new", "--no-children")
+    assert (done.out, facts(done.err), scene.counter("/a/new")) == ("", [], 0)
     scene.znoded.ok("cp", "/a/d", "/a", "--overwrite")
     assert scene.state() == was | {"/a/new": "1", "/a": "4"}
 

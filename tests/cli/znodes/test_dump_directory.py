@@ -163,19 +163,20 @@ def test_the_record_is_no_key_of_a_mounted_volume_and_may_have_other_line_ends(s
     assert dump("--prune")["delete"] == ["a"]
 
 
-def test_what_has_no_file_is_named(scene, dump, top):
+def test_what_has_no_file_is_named(scene, dump, refusal, top):
     scene.put({"/p": "root", "/p/d": "value", "/p/d/a": "1", "/p/locked": "2", "/p/members": ""})
     for path in "/p/locked/me", "/p/members/me":
         scene.client.create(path, ephemeral=True)
     named = ["/p", "/p/d", "/p/locked/me", "/p/members/me"]
-    assert scene.run("dump", "/p", "--directory", top).err == left(dump()) == named
+    assert "--allow-loss" in refusal()
+    assert scene.run("dump", "/p", "--directory", top, "--allow-loss").err == left(dump("--allow-loss")) == named
     assert files(top) == {"d": None, "d/a": "1", "locked": "2", "members": None}
     assert_apply_changes_nothing(scene, top)
 
 
 def test_a_leaf_gives_an_empty_directory_and_a_message(scene, dump, top):
     scene.put({"/p": "value"})
-    assert (left(dump()), os.listdir(top)) == (["/p"], [])
+    assert (left(dump("--allow-loss")), os.listdir(top)) == (["/p"], [])
     assert_apply_changes_nothing(scene, top)
 
 
@@ -263,7 +264,7 @@ def test_a_file_becomes_a_directory_and_a_file_again(scene, dump, refusal, top):
     dump()
     scene.put({"/p/a/b": "2"})
     assert "--prune" in refusal()
-    dump("--prune")
+    dump("--prune", "--allow-loss")
     assert files(top) == {"a": None, "a/b": "2"}
     scene.delete("/p/a/b")
     assert "--prune" in refusal()
@@ -535,7 +536,7 @@ def test_apply_of_the_result_changes_nothing_after_any_changes(scene, dump, top,
                 client.set_acls(path, acl(chance.choice(["ann", "all"])))
             elif not (client.exists(child := f"{path}/{chance.choice(names)}") or client.exists(path).ephemeralOwner):
                 client.create(child, value, ephemeral=action > 0.93)
-        dump("--prune", *ANN)
+        dump("--prune", "--allow-loss", *ANN)
         assert_apply_changes_nothing(scene, top, *ANN)
         for file in filter(os.path.isfile, set(top.rglob("*")) - {top / RECORD}):
             path = f"/p/{file.relative_to(top)}"
@@ -544,7 +545,7 @@ def test_apply_of_the_result_changes_nothing_after_any_changes(scene, dump, top,
                 assert file.read_bytes() == (value or b"")
                 assert client.get_acls(path)[0] == acl("all") or mode(file) == 0o600
         before = stamps(top.parent)
-        assert (dump("--prune", *ANN)["changed"], stamps(top.parent)) == (False, before)
+        assert (dump("--prune", "--allow-loss", *ANN)["changed"], stamps(top.parent)) == (False, before)
     scene.delete("/p")
     scene.put({"/p": ""})
     dump("--prune")

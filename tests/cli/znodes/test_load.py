@@ -117,7 +117,8 @@ def test_a_znode_is_closed_before_its_new_value_and_opened_again_if_that_stops(s
 
 def test_open_znodes_need_no_second_write_and_a_denied_one_is_named(scene):
     file = dump({"/a": ("", "all"), "/a/b": ("", "all"), "/a/c": {"ephemeral": True, "next_sequence": 2**31 - 1}})
-    assert (scene.run("load", "/", stdin=file), scene.server.sent(Op.SET_ACL)) == (
+    assert scene.refusal("load", "/", stdin=file) == ["/a/c"]
+    assert (scene.run("load", "/", "--skip-denied", stdin=file), scene.server.sent(Op.SET_ACL)) == (
         (0, counts(2, 0, 0, 0), ["/a/c"]),
         [],
     )

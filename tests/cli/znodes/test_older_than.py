@@ -5,7 +5,7 @@ from unittest.mock import Mock
 import pytest
 from kazoo.exceptions import NoAuthError, NoNodeError, QuotaExceededError
 
-from tests.cli.znodes.older_than import FIND, OlderThanCases, use
+from tests.cli.znodes.older_than import FIND, OlderThanCases, doubtful, use
 from znoded.cli.connection.zk_client import Connection
 from znoded.cli.subtree.age import Age, Bounds, Witnesses
 from znoded.cli.znodes import older_than
@@ -69,7 +69,7 @@ class TestOnZnoded(OlderThanCases):
         use(client, "/locks/after")
         admin.json.return_value = {"time_ms": stat.mtime + 1, "revision": None, "oldest_revision": stat.pzxid}
         monkeypatch.setattr(Connection, "admin_if_found", lambda _self: admin)
-        found = znoded.json(*FIND)
+        found = doubtful(znoded)
         assert (found["paths"], found["unproved"]) == ([], ["/locks/before"])
 
     def test_the_servers_clock_counts(self, znoded, client, monkeypatch):
@@ -83,7 +83,7 @@ class TestOnZnoded(OlderThanCases):
         client.create(f"{tenant}-witness")
         pass_an_hour()
         client.create(f"/zookeeper/moves{tenant}", makepath=True)
-        assert znoded.json(*FIND)["unproved"] == ["/locks/a"]
+        assert doubtful(znoded)["unproved"] == ["/locks/a"]
 
 
 def test_the_nearest_witnesses_count_and_a_znode_gives_two():

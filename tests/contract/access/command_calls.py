@@ -100,10 +100,10 @@ def copy(trial, *command, to):
 
 
 for arguments, target in [
-    ("cp", "new"),
+    ("cp --no-children", "new"),
     ("cp -r", "new"),
     ("cp -r", "deep"),
-    ("cp --overwrite", "other"),
+    ("cp --no-children --overwrite", "other"),
     ("cp -r --overwrite", "other"),
     ("mv", "new"),
     ("mv", "deep"),
@@ -173,7 +173,7 @@ def dump_without_acls(trial):
 
 @CALLS.add("dump --directory, apply", "znoded apply")
 def apply_a_dump_directory(trial):
-    trial.command("dump", trial.world.source, "--directory", directory := trial.directory / "files")
+    trial.command("dump", trial.world.source, "--directory", directory := trial.directory / "files", "--allow-loss")
     trial.command("apply", trial.world.new, directory)
 
 

@@ -128,7 +128,8 @@ def history(
         warn(f"{path}: no change since revision {start}")
         if is_missing(PastTree(connection, pages.admin, None), path):
             warn(f"{path}: no such znode{hint_with_deleted(connection, pages.admin, path)}")
-    if since and pages.shown and after < pages.oldest and not pages.has_more:
+    starts_late = since is not None and after < pages.oldest and not pages.has_more
+    if starts_late:
         warn(f"--since reaches beyond the history, which begins after revision {pages.oldest}")
     if pages.incomplete_at is not None:
         options = f"--to {pages.incomplete_at} --deleted-only"
@@ -137,7 +138,7 @@ def history(
         warn(f"{path}: its children were deleted before it; --recursive shows the revision before that")
     if pages.hides_authors and is_terminal():
         warn(_ONLY_OPERATORS)
-    return 1 if pages.hidden else 0
+    return int(bool(pages.hidden or pages.omitted or starts_late))
 
 
 def _revision_of(admin: AdminClient, since: Moment) -> int:

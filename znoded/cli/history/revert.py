@@ -28,12 +28,13 @@ from znoded.cli.subtree.change import ALLOW_REUSE, Change, check_far_counters, r
 from znoded.cli.subtree.dump_format import temporary_dump
 from znoded.cli.subtree.footprint import Footprint, only_arguments, only_option
 from znoded.cli.subtree.history_limit import HistoryLimit, revert_bytes
+from znoded.cli.subtree.kinds import require_same_kinds
 from znoded.cli.subtree.moment import FORMS, Moment, MomentType
 from znoded.cli.subtree.new_acls import FLAGS, AclChooser, Origin, answer_options
 from znoded.cli.subtree.parent_acl import CREATE_FIRST, surroundings
 from znoded.cli.subtree.past_tree import PastTree
 from znoded.cli.subtree.paths import common_root, parent_path, with_ancestors
-from znoded.cli.subtree.plan import AUTH_ADVICE, Difference, State, compare, with_counters
+from znoded.cli.subtree.plan import AUTH_ADVICE, Difference, State, compare, stat_of, with_counters
 from znoded.cli.subtree.plan_text import difference_fields, print_difference, summary
 from znoded.cli.subtree.present import Present, read_paths, read_subtree, require_outside_system
 from znoded.cli.subtree.protected_values import protected_in, show_option
@@ -46,8 +47,10 @@ from znoded.cli.subtree.undo_plan import only_deleted, undo_difference
 from znoded.cli.subtree.writes import MAX_SEQUENCE_STEPS
 from znoded.common.acl_rule import Answer
 from znoded.common.acls import is_open
+from znoded.common.lock_queue import sequence_of
 from znoded.common.platforms import require_posix
 from znoded.common.units import counted
+from znoded.tree.znode import created_count
 
 #: The maximum size of the paths in one request for counters. The admin listener accepts a body of 64 KiB.
 PATHS_BYTES = 60_000
@@ -191,7 +194,9 @@ class _Revert:
             deletions = Deletions(self._connection, self._connection.admin, after, until)
         then, now = _states(old, deletions, present, path, skip_denied)
         if not options.deleted_only:
-            return then, now, compare(then, now, skip_denied=skip_denied)
+            difference = compare(then, now, skip_denied=skip_denied)
+            require_same_kinds({each: znode.kind for each, znode in difference.then.items()}, difference.now)
+            return then, now, difference
         chosen = then
         if only and not only.deletes_all:
             chosen = {each: then[each] for each in with_ancestors(only.deleted) if each in then}
@@ -361,8 +366,21 @@ def _with_counters(connection: Connection, difference: Difference, revision: int
         refuse_reuse(reason, AUTH_ADVICE, options.allow_sequence_reuse)
     check_far_counters(far, options.allow_sequence_reuse)
     if oldest > revision and difference.created:
-        warn(f"sequence numbers given out between the backup and revision {oldest} are unknown, and may repeat")
+        gap = f"between the backup and revision {oldest}"
+        if parents := _sequence_parents(difference):
+            reason = f"{parents[0]}: its sequence counter {gap} is unknown"
+            refuse_reuse(reason, "check that no client relies on its numbers", options.allow_sequence_reuse)
+        else:
+            warn(f"sequence numbers given out {gap} are unknown, and may repeat")
     return difference
+
+
+def _sequence_parents(difference: Difference) -> list[str]:
+    """Return the znodes to recreate that have sequential children, or may have had some, like an empty queue."""
+    then = difference.then
+    parents = {parent_path(path) for path in then if sequence_of(path.encode()) is not None}
+    stats = ((path, stat_of(then[path])) for path in difference.created)
+    return [path for path, stat in stats if path in parents or 0 == stat.num_children < created_count(stat)]
 
 
 def _fetch_highest(connection: Connection, paths: Sequence[str], after: int) -> tuple[dict[str, int | None], int]:

@@ -12,6 +12,7 @@ import click
 from kazoo.handlers.threading import KazooTimeoutError
 
 from znoded.cli.output import stacked, warn
+from znoded.cli.subtree.kinds import require_same_kinds, require_supported_kinds
 from znoded.cli.subtree.plan import Difference, plan_writes, with_counters
 from znoded.cli.subtree.plan_text import warn_of_stop
 from znoded.cli.subtree.present import Present
@@ -72,6 +73,8 @@ class Change:
     ) -> None:
         """`in_steps` is for `revert`, which takes several transactions even if one would do."""
         live, rights = present.live, present.rights
+        if present.history and not difference.restores:  # the client port shows no kinds
+            require_same_kinds({path: each.kind for path, each in difference.then.items()}, difference.now)
         plan = partial(plan_writes, difference, rights, root, above)
         writer = Writer(live, plan())
         if writer.plan.temporary and not rights.own_entries():  # ZooKeeper before 3.7 has no whoAmI
@@ -86,6 +89,7 @@ class Change:
         if too_large:
             writer.require_sizes()
         present.roles.require_for(writer.plan, is_dry_run=is_dry_run)
+        require_supported_kinds(live, writer.plan)
         self.writer, self.plan = writer, writer.plan
         self.is_atomic = self.fits and all(each.action is not Action.SET_ACL for each in self.plan.writes)
 

@@ -16,6 +16,7 @@ from znoded.cli.subtree.limits import Expansion
 from znoded.cli.subtree.paths import tree_order
 from znoded.cli.subtree.tree_reader import Znode
 from znoded.common.acls import Acl
+from znoded.tree.create import CONTAINER, MAX_TTL_MS
 from znoded.tree.paths import check_path
 from znoded.tree.znode import created_count
 
@@ -31,7 +32,7 @@ PARENTS_PER_ENTRY = 8
 #: keys. Its counter is MAX_SEQUENCE. Either marker suffices, in case a script has rewritten all values or counters.
 DENIED_VALUE = b"znoded-dump: permission denied; left out with its children"
 _FILE_KEYS = {"format", "version", "root", "partial", "roles", "znodes"}
-_ZNODE_KEYS = {"path", "value", "value_base64", "acl", "ephemeral", "next_sequence"}
+_ZNODE_KEYS = {"path", "value", "value_base64", "acl", "ephemeral", "next_sequence", "container", "ttl_ms"}
 
 
 class BadDump(Exception):
@@ -46,6 +47,8 @@ class Entry(NamedTuple):
     acl: Sequence[Any] = ()
     is_ephemeral: bool = False
     next_sequence: int = 0
+    #: As `Znode.kind`, but None means unspecified: not every server tells the kind, and no dump before 0.11 has it.
+    kind: int | None = None
 
 
 class DumpedRoles(NamedTuple):
@@ -209,7 +212,18 @@ def _entry(fields: Any, root: str, with_acls: bool) -> Entry:
     if type(next_sequence) is not int or not 0 <= next_sequence <= MAX_SEQUENCE:
         raise BadDump(f'"next_sequence" must be a whole number from 0 to {MAX_SEQUENCE}')
     acl = _acl(fields["acl"]) if with_acls and "acl" in fields else ()
-    return Entry(path[len(root) :], _value(fields), acl, is_ephemeral, next_sequence)
+    return Entry(path[len(root) :], _value(fields), acl, is_ephemeral, next_sequence, _kind(fields, is_ephemeral))
+
+
+def _kind(fields: dict[str, Any], is_ephemeral: bool) -> int | None:
+    is_container, has_ttl, ttl_ms = fields.get("container", False), "ttl_ms" in fields, fields.get("ttl_ms")
+    if not isinstance(is_container, bool):
+        raise BadDump('"container" must be true or false')
+    if has_ttl and (type(ttl_ms) is not int or not 0 < ttl_ms <= MAX_TTL_MS):
+        raise BadDump(f'"ttl_ms" must be a whole number from 1 to {MAX_TTL_MS}')
+    if is_ephemeral + is_container + has_ttl > 1:
+        raise BadDump('give only one of "ephemeral", "container" and "ttl_ms"')
+    return CONTAINER if is_container else ttl_ms
 
 
 def _value(fields: dict[str, Any]) -> bytes | None:
@@ -277,6 +291,8 @@ def _fields(znode: Znode, with_acl: bool) -> dict[str, object]:
         fields["acl"] = [entry_text(entry) for entry in znode.acl]
     if stat.ephemeral_owner:
         fields["ephemeral"] = True
+    elif znode.kind is not None:  # older releases refuse these keys, and so cannot make the znode persistent
+        fields |= {"container": True} if znode.kind == CONTAINER else {"ttl_ms": znode.kind}
     if created_count(stat):
         fields["next_sequence"] = created_count(stat)
     return fields

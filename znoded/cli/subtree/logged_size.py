@@ -39,4 +39,4 @@ class LoggedSize:
         """Return the most bytes that it adds to one write, by replacing each `auth` entry with all identities."""
         if not self._auth_bytes or write.action not in (CREATE, SET_ACL):
             return 0
-        return self._auth_bytes * sum(entry.id.scheme == AUTH.text for entry in write.znode.acl)
+        return sum(self._auth_bytes for entry in write.znode.acl if entry.id.scheme == AUTH.text)

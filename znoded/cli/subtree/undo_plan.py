@@ -85,7 +85,7 @@ class _Undo:
             self._restored[path] = old
         elif not self._is_new(now):  # the command stopped before deleting this znode
             return
-        elif _is_placeholder(now) or is_unfinished(now, old, self._rights):
+        elif (_is_placeholder(now) and _may_hold_value_of(now, old)) or is_unfinished(now, old, self._rights):
             self._restored[path] = old
         elif _content_of(now) != _content_of(old):
             self._left[path] = "it exists again, and keeps its present value and ACL"
@@ -173,6 +173,11 @@ def _is_placeholder(znode: Znode) -> bool:
     """Return whether a znode looks like a parent auto-created by a client library: empty, open and never modified."""
     stat = stat_of(znode)
     return is_open(znode.acl) and not (znode.value or stat.version or stat.aversion or stat.ephemeral_owner)
+
+
+def _may_hold_value_of(now: Znode, old: Znode) -> bool:
+    """Return whether the value of `old` would expire in `now` as it did before, or never in both."""
+    return (now.kind or None) == (old.kind or None)
 
 
 def only_deleted(old: State, now: State, top: str, rights: Rights, *, skip_denied: bool) -> Difference:

@@ -247,7 +247,11 @@ def _undo_difference(
 ) -> Difference:
     """Return the changes that undo the earlier command recorded in `only`, using the old znodes that it `saved`."""
     only.require_same_tree(present.live.connection)
-    old = {path: Znode(path, _stat(EMPTY_STAT, each), each.value, each.acl) for path, each in saved.items() if each}
+    old = {
+        path: Znode(path, _stat(EMPTY_STAT, each), each.value, each.acl, each.kind)
+        for path, each in saved.items()
+        if each
+    }
     now = read_paths(present.live, root, with_ancestors(only.paths_to_read))
     for path, znode in old.items():
         if acl := unmasked(znode.acl, present.rights.caller):
@@ -280,7 +284,8 @@ def _wanted_state(
     wanted: dict[str, Znode] = {}
     for path, entry in entries.items():
         znode = now.get(path) or Znode(path, EMPTY_STAT, b"")
-        znode = znode._replace(acl=acls.get(path, znode.acl))
+        kind = znode.kind if entry is None or entry.kind is None else entry.kind
+        znode = znode._replace(acl=acls.get(path, znode.acl), kind=kind)
         for _, (scheme, name) in znode.acl:
             if (is_valid := scheme_of(scheme.encode()).is_valid) and not is_valid((name or "").encode()):
                 raise Refusal(f"{path}: '{name}' is no valid id of the ACL scheme {scheme}")

@@ -44,6 +44,7 @@ _shared_options = stacked(
 
 @click.command()
 @click.option("-r", "-R", "--recursive", is_flag=True, help="Copy the whole subtree, but for its ephemerals.")
+@click.option("--no-children", is_flag=True, help="Copy only the znode itself, although it has children.")
 @sequence_options
 @_shared_options
 def cp(
@@ -51,6 +52,7 @@ def cp(
     source: str,
     target: str,
     recursive: bool,
+    no_children: bool,
     max_sequence_steps: int,
     allow_sequence_reuse: bool,
     overwrite: bool,
@@ -60,6 +62,8 @@ def cp(
     as_json: bool,
 ) -> None:
     """Copy a znode or a subtree, with values and ACLs. TO is the path of the copy, not of its parent."""
+    if recursive and no_children:
+        raise click.UsageError("give only one of --recursive and --no-children")
     if source == target or (recursive and (is_within(target, source) or is_within(source, target))):
         raise Refusal(f"{source} and {target} overlap", "use `znoded dump` and `znoded load`")
     require_target(connection.chroot + target)
@@ -69,6 +73,8 @@ def cp(
         originals = _read_source(present, source, depth)
         if stat_of(originals[source]).ephemeral_owner:
             raise Refusal(f"{source} is ephemeral", "`znoded get` and `znoded create` copy its value")
+        if stat_of(originals[source]).num_children and not (recursive or no_children):
+            raise Refusal(f"{source} has children", "-r copies them too, and --no-children only the znode")
         existing = present.read(target, depth)
         copies, replaced = _copies(connection, originals, source, target, existing, overwrite)
         difference, above = _difference(present, origin, copies, replaced, answer)
@@ -77,8 +83,6 @@ def cp(
         )
         if recursive or not stat_of(originals[source]).num_children:
             difference = with_near_counters(difference, max_sequence_steps, allow_sequence_reuse)
-        else:
-            warn(f"the children of {source} are not copied; -r copies them")
         change = Change(present, difference, target, above, is_dry_run=dry_run)
         if skipped := len(originals) - len(copies):
             warn(f"{counted(skipped, 'ephemeral znode')} left out")
@@ -146,7 +150,10 @@ def _read_source(present: Present, root: str, depth: int | None) -> State:
         if not (found := present.read(root, depth, consistent=True)):
             raise NoNodeError
     if report_denied(present.live, denied := [path for path in found if not found[path].stat]):
-        raise Refusal(f"{counted(len(denied), 'znode')} cannot be read", f"{AUTH_ADVICE}, or use `dump --skip-denied`")
+        raise Refusal(
+            f"{counted(len(denied), 'znode')} cannot be read",
+            f"{AUTH_ADVICE}, or use `dump` and `load` with --skip-denied",
+        )
     return found
 
 

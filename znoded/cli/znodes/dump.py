@@ -25,6 +25,7 @@ from znoded.cli.subtree.dump_format import DumpedRoles, write_dump
 from znoded.cli.subtree.paths import child_path
 from znoded.cli.subtree.plan import State
 from znoded.cli.subtree.reader_options import reader_options
+from znoded.cli.subtree.refusal import Refusal
 from znoded.cli.subtree.tenant_roles import TenantRoles, tenant_name
 from znoded.cli.subtree.tree_reader import TreeReader, Znode, read_one
 from znoded.cli.subtree.walk import Walk
@@ -34,6 +35,7 @@ from znoded.common.atomic_file import atomic_file
 
 #: A larger dump for a pipe waits in an unnamed temporary file until it is complete.
 MAX_BUFFER_BYTES = 64 << 20
+ALLOW_LOSS = "--allow-loss"
 
 
 @click.command()
@@ -44,6 +46,7 @@ MAX_BUFFER_BYTES = 64 << 20
 @click.option("--directory", metavar="DIR", help="Write a file for each value instead, as `znoded apply` reads them.")
 @click.option("--exclude", "globs", metavar="GLOB", multiple=True, help="Neither write nor delete these; repeatable.")
 @click.option("--prune", is_flag=True, help="Delete the files of earlier dumps whose znodes are gone.")
+@click.option(ALLOW_LOSS, is_flag=True, help="Write files, although they keep no TTL, container or directory's value.")
 @click.option(ALLOW_INCONSISTENT, is_flag=True, help="Without a history, read once and ignore changes meanwhile.")
 @click.option("-n", "--dry-run", is_flag=True, help="Only show which files would change.")
 @json_option
@@ -58,8 +61,8 @@ def dump(tree: TreeReader, path: str, output: str, no_acl: bool, skip_denied: bo
         raise click.UsageError("--directory cannot be used with --output or --no-acl")
     if options["directory"]:
         _dump_files(tree, path, skip_denied=skip_denied, **options)
-    elif options["directory"] is not None or options["globs"] or options["prune"] or options["dry_run"]:
-        raise click.UsageError("--exclude, --prune and --dry-run need --directory DIR")
+    elif options["directory"] is not None or any(map(options.get, ("globs", "prune", "allow_loss", "dry_run"))):
+        raise click.UsageError(f"--exclude, --prune, {ALLOW_LOSS} and --dry-run need --directory DIR")
     else:
         full_path = tree.connection.server_path(path)
         by_path = {} if no_acl else TenantRoles(tree).in_subtree(full_path)
@@ -97,7 +100,11 @@ def _dump_files(
         source = connection.cluster.cluster_id or sorted(map(str, connection.addresses)), connection.chroot + prefix
         origin, state = sha256(repr(source).encode()).hexdigest()[:16], scan_directory(top, znodes)
         prunable = {name for name in state.found if prune and not exclusions.covers(prefix + name)}
-        return state, plan_files(znodes, excluded, state, prunable, _protected_by_roles(tree, znodes), origin)
+        plan = plan_files(znodes, excluded, state, prunable, _protected_by_roles(tree, znodes), origin)
+        for name in () if flags["allow_loss"] else plan.lost:
+            advice = f"a dump without --directory does; --exclude skips the znode, and {ALLOW_LOSS} accepts the loss"
+            raise Refusal(f"{znodes[name].path}: files cannot keep {dict(plan.leave)[name]}", advice)
+        return state, plan
 
     try:
         if not dry_run and not os.path.isdir(top):  # plan first, so that a refusal creates nothing

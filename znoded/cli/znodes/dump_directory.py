@@ -17,6 +17,7 @@ from unicodedata import normalize
 from kazoo.security import OPEN_ACL_UNSAFE
 
 from znoded.cli.retries import Retrier
+from znoded.cli.subtree.kinds import kind_text
 from znoded.cli.subtree.paths import child_path, parent_path, with_ancestors
 from znoded.cli.subtree.plan import State, stat_of, without_subtrees
 from znoded.cli.subtree.refusal import Refusal
@@ -61,6 +62,8 @@ class FilePlan(NamedTuple):
     #: The names that are left out or left alone, each with the reason.
     leave: list[tuple[str, str]]
     record: Record
+    #: Those in `leave` that are written, but without their value or their kind.
+    lost: list[str]
 
 
 def plan_files(
@@ -94,7 +97,8 @@ def plan_files(
         for _, mark, name in old
         if mark != EXCLUDED and name in stale and name in staying
     }
-    leave |= {name: "the value of a directory" for name in wanted if name not in values and stored[name].value}
+    lost = {name: f"the kind of {kind_text(each.kind)}" for name, each in stored.items() if each.kind is not None}
+    lost |= {name: "the value of a directory" for name in wanted if name not in values and stored[name].value}
 
     still_true = {*(staying | wanted).items(), *((name, NULL) for name in staying if name not in wanted)}
     record = {(by, mark, name) for by, mark, name in old if (name, mark) in still_true}
@@ -103,7 +107,8 @@ def plan_files(
     record |= {(origin, DENIED, name) for name in znodes if not znodes[name].stat}
     record |= {(origin, EXCLUDED, name) for name in excluded}
     record |= {(origin, NULL, name) for name, value in values.items() if value is None}
-    return FilePlan(sorted(found.keys() - staying)[::-1], write, values, private, sorted(leave.items()), record)
+    delete = sorted(found.keys() - staying)[::-1]
+    return FilePlan(delete, write, values, private, sorted((leave | lost).items()), record, list(lost))
 
 
 def scan_directory(top: str, znodes: State) -> Directory:

@@ -12,7 +12,7 @@ from kazoo.exceptions import BadVersionError, NoAuthError, NoNodeError
 
 from znoded.cli.connection.options import connection_options, path_argument
 from znoded.cli.connection.zk_client import Connection
-from znoded.cli.output import json_option, print_json, print_table, warn
+from znoded.cli.output import exact, json_option, print_json, print_table, warn
 from znoded.cli.subtree.age import Age
 from znoded.cli.subtree.present import require_outside_system
 from znoded.cli.subtree.tree_reader import GET_CHILDREN2, GET_DATA, LiveTree, Znode, report_denied, typo_hints
@@ -92,6 +92,8 @@ def find(
             matches = {each: stat for each, stat in matches.items() if ages[each] is Age.OLD}
             if unproved := [each for each, age in ages.items() if age is Age.UNPROVED]:
                 _warn_of_unproved(unproved)
+        for each in () if as_json else matches:  # before any is deleted
+            exact(each)
         leaves = {
             each: stat
             for each, stat in matches.items()
@@ -119,7 +121,7 @@ def find(
         warn(f"kept {counted(kept, 'znode')}: with children, changed meanwhile, or ephemeral without --ephemeral")
     if denied:
         warn(f"{counted(len(denied), 'znode')} could not be read, and nothing below was searched")
-    return status
+    return status or int(bool(unproved))
 
 
 def _has_match(pattern: re.Pattern[str], value: bytes) -> bool:

@@ -23,11 +23,13 @@ from znoded.cli.subtree.acl_comparison import without_hashes
 from znoded.cli.subtree.acl_text import lacks_hash
 from znoded.cli.subtree.change import check_far_counters, sequence_options
 from znoded.cli.subtree.dump_format import BadDump, Entry, read_dump
+from znoded.cli.subtree.kinds import require_same_kinds, require_supported_kinds
 from znoded.cli.subtree.limits import require_target
 from znoded.cli.subtree.new_acls import FLAGS, AclChooser, Origin, answer_options
 from znoded.cli.subtree.parent_acl import CREATE_FIRST, surroundings
 from znoded.cli.subtree.paths import SYSTEM, parent_path, tree_order, with_ancestors
 from znoded.cli.subtree.plan import AUTH_ADVICE, State, require_perms, stat_of
+from znoded.cli.subtree.present import Present
 from znoded.cli.subtree.refusal import Refusal
 from znoded.cli.subtree.tenant_roles import TenantRoles, require_policies_kept
 from znoded.cli.subtree.tree_reader import LiveTree, Znode
@@ -40,6 +42,7 @@ from znoded.common.lock_queue import sequence_of
 from znoded.common.login_schemes import AUTH, DIGEST
 from znoded.common.units import counted
 from znoded.jute.ops import Perm
+from znoded.tree.create import CONTAINER
 from znoded.tree.znode import created_count
 
 #: The user name of the loader's temporary digest login. See `_Loader`.
@@ -57,6 +60,7 @@ _SKIPPED = (*REFUSALS, exceptions.QuotaExceededError, exceptions.InvalidACLError
 @click.option("--overwrite", is_flag=True, help="Replace the values of znodes that exist, and ACLs with stricter ones.")
 @click.option("--skip-existing", is_flag=True, help="Leave znodes that exist as they are.")
 @click.option("--no-acl", is_flag=True, help="Ignore the dump's ACLs and roles: new znodes get their parent's ACL.")
+@click.option("--skip-denied", is_flag=True, help="Accept a dump in which `dump --skip-denied` left znodes out.")
 @answer_options
 @sequence_options
 @click.option("-n", "--dry-run", is_flag=True, help="Only check and count.")
@@ -69,6 +73,7 @@ def load(
     overwrite: bool,
     skip_existing: bool,
     no_acl: bool,
+    skip_denied: bool,
     answer: Answer | None,
     max_sequence_steps: int,
     allow_sequence_reuse: bool,
@@ -87,6 +92,9 @@ def load(
     prefix = path.rstrip("/")
     require_target(connection.chroot + prefix, len(dump.implied) + len(dump.entries))
     for denied in dump.denied:
+        if not skip_denied:
+            reason = f"the dump lacks {prefix}{denied} and its children, which its author could not read"
+            raise Refusal(reason, "--skip-denied loads the others")
         warn(f"warning: {prefix}{denied} and its children are not loaded: `dump --skip-denied` left them out")
     entries = [Entry(prefix + each.path or "/", *each[1:]) for each in dump.entries if not each.is_ephemeral]
     if any(connection.server_path(each.path) == SYSTEM for each in entries):
@@ -98,6 +106,9 @@ def load(
         if not (overwrite or skip_existing) and (conflicts := existing.keys() - {"/"}):
             advice = "nothing was loaded; use --overwrite or --skip-existing"
             raise click.ClickException(f"{printable(min(conflicts))} exists already: {advice}")
+        kinds = {each.path: each.kind for each in entries if each.kind is not None and each.path in existing}
+        if overwrite and kinds:
+            require_same_kinds(kinds, Present(connection, client).with_kinds(kinds))
         counts = {
             "created": len(entries) - len(existing),
             "overwritten": len(existing) if overwrite else 0,
@@ -118,6 +129,7 @@ def load(
         plan = loader.plan({each.path for each in written}.difference(each.path for each in entries))
         roles.require_for(plan, loader.extended, is_dry_run=dry_run)
         writer = loader.writer(plan)
+        require_supported_kinds(tree, plan)
         if written and not dry_run:
             loader.require_rights(plan, present)
             if missing_chroot[1:]:
@@ -148,7 +160,11 @@ def _counters(
     paths.update(each.path for each in written)
     wanted = {each.path: each.next_sequence for each in entries if each.next_sequence and each.path in paths}
     far = {path: number - reached[path] for path, number in wanted.items() if number - reached[path] > max_steps}
-    return {path: number for path, number in wanted.items() if path not in far}, far
+    near, parents = {path: wanted[path] for path in wanted if path not in far}, set(map(parent_path, created))
+    for each in written if far else ():
+        if each.kind == CONTAINER and each.path not in parents and each.path not in existing:
+            far.pop(each.path, None)  # the server was about to remove this empty container, with its counter
+    return near, far
 
 
 def _with_acls(
@@ -278,7 +294,9 @@ class _Loader:
         parents_of_new = {parent_path(each.path) for each in self._written if each.path not in self._existing}
         for entry in self._written:
             path, old = entry.path, self._existing.get(entry.path)
-            znode = Znode(path, None, entry.value, [*entry.acl, *[self._own_entry] * (path in self.extended)])
+            znode = Znode(
+                path, None, entry.value, [*entry.acl, *[self._own_entry] * (path in self.extended)], entry.kind
+            )
             if old is None:
                 writes.append(Write(Action.CREATE, znode, (NodeExistsError,) if path in implied else ()))
                 continue
@@ -295,12 +313,12 @@ class _Loader:
 
     def _counter_plan(self, wanted: Mapping[str, int]) -> Plan:
         """Read the sequence counters of the loaded znodes, and plan the steps for those that are behind the dump."""
-        steps = []
+        steps, may_vanish = [], {each.path for each in self._written if each.kind is not None}
         for znode in self._tree.read(wanted):
             if znode.stat is None:
                 raise failure(znode.path, NoAuthError())
             if numbers := range(created_count(znode.stat), wanted[znode.path]):
-                steps.append(Write(Action.STEP, znode, numbers=numbers))
+                steps.append(Write(Action.STEP, znode, (NoNodeError,) if znode.path in may_vanish else (), numbers))
         return Plan(tuple(steps))
 
     def _remove_own_entries(self) -> int:

@@ -12,6 +12,7 @@ from znoded.cli.output import (
     Coloured,
     Name,
     as_text,
+    exact,
     is_terminal,
     json_option,
     preview,
@@ -51,11 +52,11 @@ def ls(tree: TreeReader, path: str, is_long: bool, recursive: bool, as_json: boo
     elif as_json:
         print_json(list(labels))
     elif is_long:
-        rows = (_long_row(getattr(each, key), each) for each in znodes)
+        rows = (_long_row(exact(getattr(each, key)), each) for each in znodes)
         print_table((key.upper(), "BYTES", "CHILDREN", "VERSION", "MODIFIED", "SESSION"), rows)
     else:
         for label in labels:
-            print_line(label)
+            print_line(exact(label))
     return report_denied(tree, walk.denied)
 
 
@@ -89,10 +90,10 @@ def tree_(tree: TreeReader, path: str, depth: int | None, values: bool, as_json:
         _draw(walk, values)
     elif values:
         for znode, _ in walk:
-            print_table((), [[znode.path, preview(znode.value) if znode.stat else None]])
+            print_table((), [[exact(znode.path), preview(znode.value) if znode.stat else None]])
     else:
         for znode, _ in walk:
-            print_line(znode.path)
+            print_line(exact(znode.path))
     return report_denied(tree, walk.denied)
 
 
