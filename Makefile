@@ -27,7 +27,7 @@ LOGS ?= 200
 MINUTES ?= 20
 MEMORY_MB ?= 700
 RETENTIONS ?= 700
-CONSUMERS ?= kafka hbase hadoop solr clickhouse spark zuul tooz
+CONSUMERS ?= kafka hbase hadoop solr clickhouse spark bookkeeper pulsar helix zuul tooz
 # The newest Python that znoded supports, which `make replay` compares with.
 NEWEST := .cache/python-3.15
 # Many tests wait for servers, so there are more workers than processors. A file's tests share a worker and its servers.
@@ -202,7 +202,7 @@ mutants: $(VENV)/installed-interop $(VENV)/installed-lint ## mutation testing: r
 mutate: $(VENV)/installed-lint ## list generated mistakes that `make test` misses: ARGS=znoded/api, or ARGS="--since main"; needs bubblewrap
 	$(BIN)/python -m tests.methods.mutants.generated $(ARGS)
 
-consumers: $(VENV)/installed-test ## test Kafka, HBase, Hadoop, SolrCloud, ClickHouse, Spark, Zuul and tooz through failovers; needs Debian, Java, Maven and micromamba
+consumers: $(VENV)/installed-test ## test Kafka, HBase, Hadoop, SolrCloud, ClickHouse, Spark, BookKeeper, Pulsar, Helix, Zuul and tooz through failovers; needs Debian, Java, Maven and micromamba
 	$(BIN)/python -m pytest --capture=no --timeout=3600 $(CONSUMERS:%=tests/systems/consumers/check_%.py)
 
 explore: $(VENV)/installed-test ## model-check the Raft core: try every order of events within bounds; ARGS="NAME ..." chooses searches

@@ -4,15 +4,30 @@ import itertools
 import subprocess
 from collections import defaultdict
 
+from bench import maven, zookeeper
 from tests.support.waiting import wait_until
 from tests.systems.consumers.web import TIMEOUT_S
 from tests.systems.interop.java_programs import QUICK_JVM
+
+SIMPLE_LOGGER = ("org.slf4j:slf4j-api:2.0.13", "org.slf4j:slf4j-simple:2.0.13")
+LOG4J_BINDINGS = ("org.apache.logging.log4j:log4j-slf4j-impl", "org.apache.logging.log4j:log4j-slf4j2-impl")
+
+
+def logging_jars(*coordinates, without=()):
+    """The folder of these artifacts, with a logger that writes to standard error and needs no configuration."""
+    return maven.jars(*coordinates, *SIMPLE_LOGGER, without=(*zookeeper.OTHER_LOGGERS, *LOG4J_BINDINGS, *without))
 
 
 def java(jars, *flags, heap_mb=256, folders=()):
     """The start of a command line. `folders` come first on the class path."""
     class_path = ":".join([*map(str, folders), f"{jars}/*"])
     return ["java", *QUICK_JVM, f"-Xmx{heap_mb}m", "-Djava.net.preferIPv4Stack=true", *flags, "-cp", class_path]
+
+
+def write_properties(path, settings):
+    """Leaves out the settings that are None, and returns the path."""
+    path.write_text("".join(f"{key}={value}\n" for key, value in settings.items() if value is not None))
+    return path
 
 
 def output_of(command, **options):

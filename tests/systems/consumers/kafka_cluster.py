@@ -8,7 +8,7 @@ from kazoo.exceptions import NoNodeError
 
 from bench import maven
 from tests.support.waiting import wait_until
-from tests.systems.consumers.jvm import Load, java, output_of
+from tests.systems.consumers.jvm import Load, java, output_of, write_properties
 from tests.systems.interop.migration.machines import Setup
 from tests.systems.interop.migration.workload import connect, disconnect
 from znoded.testing.certificates import make_certificates
@@ -130,9 +130,7 @@ class Kafka:
         disconnect(self.znodes)
 
     def write_properties(self, name, settings):
-        path = self._directory / f"{name}.properties"
-        path.write_text("".join(f"{key}={value}\n" for key, value in settings.items() if value is not None))
-        return path
+        return write_properties(self._directory / f"{name}.properties", settings)
 
     def server_properties(self, number, settings):
         own = {"log.dirs": self._directory / f"kafka-{number}"}
