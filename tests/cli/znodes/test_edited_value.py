@@ -3,6 +3,7 @@
 import os
 import subprocess
 import sys
+import tempfile
 
 import pytest
 
@@ -79,8 +80,18 @@ def test_broken_json_is_located(old, new, error):
         pytest.param(b"[" * 200_000 + b"]" * 200_000, b"[" * 200_001 + b"]" * 200_001, id="deep"),
     ],
 )
-def test_other_edits_get_no_warning(old, new):
+def test_other_edits_are_not_refused(old, new):
     assert broken_json(old, new) is None
+
+
+@pytest.mark.parametrize("options", [[], ["--ask"], ["--json"]])
+def test_broken_json_is_kept_in_a_file_unless_it_is_allowed(scene, tmp_path, monkeypatch, options):
+    monkeypatch.setattr(tempfile, "tempdir", str(tmp_path))
+    scene.put({"/a": "[1]"})
+    scene.znoded.environment["VISUAL"] = "printf [2 >"
+    assert (kept(scene.znoded.fails("edit", "/a", *options)), scene.state()) == (b"[2", {"/a": "[1]"})
+    scene.znoded.ok("edit", "/a", "--allow-invalid-json", *options)
+    assert scene.state() == {"/a": "[2"}
 
 
 @pytest.fixture(scope="module")
@@ -94,14 +105,14 @@ def znoded():
 
 @pytest.mark.parametrize(
     ("keys", "status", "stored"),
-    [(b"", 0, "[2"), (b"y\n", 0, "[2"), (b"\n", 0, "[3]"), (b"n\n", 1, "[1]"), (b"\x04", 130, "[1]")],
+    [(b"", 1, "[1]"), (b"y\n", 0, "[2"), (b"\n", 0, "[3]"), (b"n\n", 1, "[1]"), (b"\x04", 130, "[1]")],
 )
 def test_a_person_is_asked(znoded, tmp_path, keys, status, stored):
     znoded.ok("set", "/a", "[1]")
     env = os.environ | znoded.environment | {"TMPDIR": str(tmp_path)}
     ours, theirs = os.openpty()
     with open(ours) as screen, open(theirs) as terminal:
-        os.write(ours, keys or b"n\n")  # without --ask, nobody reads the answer
+        os.write(ours, keys or b"y\n")  # without --ask, nobody reads the answer
         command = [sys.executable, "-c", MAIN, "edit", "/a", *(["--ask"] if keys else [])]
         assert subprocess.call(command, env=env, stdin=terminal, stdout=terminal, stderr=terminal) == status
         if status:

@@ -17,6 +17,7 @@ import click
 from znoded.cli.connection.options import connection_options, path_argument
 from znoded.cli.connection.zk_client import Connection
 from znoded.cli.output import is_terminal, json_option, print_json, printable, warn
+from znoded.cli.subtree.refusal import Refusal
 from znoded.cli.subtree.tenant_roles import require_policies_kept
 from znoded.cli.subtree.tree_reader import LiveTree, Znode, stat_fields, typo_hints
 from znoded.cli.subtree.writer import Writer
@@ -30,10 +31,13 @@ from znoded.jute.stat import Stat
 @click.command()
 @path_argument()
 @click.option("--keep-newline", is_flag=True, help="Store a final newline also if the value had none.")
-@click.option("--ask", is_flag=True, help="On a terminal, ask before saving a value that is no longer JSON.")
+@click.option("--allow-invalid-json", is_flag=True, help="Save a value that is no longer JSON, instead of refusing.")
+@click.option("--ask", is_flag=True, help="On a terminal, ask what to do with such a value, such as edit it again.")
 @json_option
 @connection_options
-def edit(connection: Connection, path: str, keep_newline: bool, ask: bool, as_json: bool) -> None:
+def edit(
+    connection: Connection, path: str, keep_newline: bool, allow_invalid_json: bool, ask: bool, as_json: bool
+) -> None:
     """Change a value in $VISUAL or $EDITOR. If the znode has changed meanwhile, your text is kept in a file instead."""
     file = None
     try:
@@ -44,7 +48,7 @@ def edit(connection: Connection, path: str, keep_newline: bool, ask: bool, as_js
             file = Path(tempfile.mkdtemp(prefix="znoded-edit-"), re.sub(r"[^A-Za-z0-9.]", "_", path)[-100:])
             file.touch(0o600)
             file.write_bytes(old)
-            new = _edit_value(path, file, old, keep_newline, ask)
+            new = _edit_value(path, file, old, keep_newline, allow_invalid_json, ask)
             if new != old:
                 require_policies_kept(tree, {path: new})
                 writer = Writer(tree, Plan((Write(Action.SET_VALUE, Znode(path, None, new)),), stats, is_guarded=True))
@@ -63,16 +67,17 @@ def edit(connection: Connection, path: str, keep_newline: bool, ask: bool, as_js
         warn(f"{path}: unchanged, so nothing was written")
 
 
-def _edit_value(path: str, file: Path, old: bytes, keep_newline: bool, ask: bool) -> bytes:
-    """Run the editor, and return the value to store. Warn of broken JSON, and with `ask` let the user decide."""
+def _edit_value(path: str, file: Path, old: bytes, keep_newline: bool, allow_invalid_json: bool, ask: bool) -> bytes:
+    """Run the editor, and return the value to store. Raises ClickException for broken JSON, unless it is allowed."""
     while True:
         _run_editor(file)
         new = file.read_bytes() if keep_newline else without_added_newline(old, file.read_bytes())
-        if not (error := broken_json(old, new)):
+        if allow_invalid_json or not (error := broken_json(old, new)):
             return new
-        warn(f"warning: {path} was JSON, but the new value is not: {error}")
+        reason = f"{path} was JSON, but the new value is not: {error}"
         if not ask or not all(stream and stream.isatty() for stream in (sys.stdin, sys.stdout, sys.stderr)):
-            return new
+            raise Refusal(reason, "--ask offers to edit it again, and --allow-invalid-json saves it")
+        warn(reason)
         choices = click.Choice(["y", "n", "e"], case_sensitive=False)
         answer = click.prompt("Save it anyway? y: yes, n: no, e: edit again", "e", type=choices, show_choices=False)
         if answer == "y":
