@@ -276,11 +276,31 @@ class TestExec:
 
     @pytest.mark.parametrize("option", ["", "-r"])
     def test_each_batch_gives_the_newest_state_and_a_failure_is_not_repeated(self, script, runs, option):
-        seen = runs(option, [3], "20", "/a=1 /a=2", "/a/b=", "down /a=3", "up", "-/a")
+        seen = runs(f"{option} --allow-missing", [3], "20", "/a=1 /a=2", "/a/b=", "down /a=3", "up", "-/a")
         assert seen == "absent, created 2, changed 2, changed 3, deleted"
         assert (script.done.out, script.warnings) == ("", ["3", *RECONNECT])
 
+    @pytest.mark.parametrize("option", ["", "-r"])
+    def test_nothing_runs_while_the_znode_is_missing(self, script, runs, option):
+        assert runs(option, [], "20", "/a=1 /a/b=", "-/a", "20", "/a=") == "created 1, created"
+        assert script.warnings == ["/a", "/a"]
+
+    def test_a_deletion_ends_the_retries_and_fails_a_count(self, script, runs):
+        script.do("/a=1")
+        assert runs("--retry", [7], "-/a", "20", "20", "/a=2") == "exists 1, created 2"
+        assert script.warnings == ["7", "1", "/a"]
+        assert (runs("-n1 --json", [], "-/a"), script.done.status) == ("exists 2", 1)
+        script.run("/a --allow-missing")
+        assert script.done.status == 2
+
+    @pytest.mark.parametrize("option", ["", "-r", "--allow-missing"])
+    def test_an_unreadable_znode_ends_the_watch_without_a_run(self, script, runs, option):
+        script.do("/a=1")
+        assert (runs(option, [], "/a=2 /a:bob", "11"), script.done.status) == ("exists 1", 1)
+        assert (runs(option, []), script.done.status) == ("", 1)
+
     def test_a_count_ends_with_the_last_status(self, script, runs):
+        script.do("/a=0")
         for statuses, expected in ([3, 4, 0], 0), ([0, 0, -9], 1):
             runs("-n2 --json", list(statuses), "/a=1", "/a=2", "/a=3")
             reported = [json.loads(line)["exit_status"] for line in script.done.out.splitlines()]
@@ -291,16 +311,17 @@ class TestExec:
         scene.server.before(Op.SYNC, partial(script.do, "/a=1"), skip=1)
         assert runs("", [], "0") == "exists 1"
 
-    def test_a_change_that_an_acl_has_hidden_is_found_after_ten_seconds(self, script, runs):
+    @pytest.mark.parametrize("option", ["", "-r"])
+    def test_a_change_that_an_acl_has_hidden_is_found_after_ten_seconds(self, script, runs, option):
         for seconds, expected in ("9", "exists 1"), ("11", "exists 1, changed 2"):
             script.do("/a=1")
-            assert runs("", [], "/a:bob /a=2 /a:all", seconds) == expected
+            assert runs(option, [], "/a:bob /a=2 /a:all", seconds) == expected
 
     def test_retries_back_off_keep_their_event_and_hold_up_the_count(self, script, runs):
-        assert runs("--retry", [7, 7], "0.9") == "absent"
+        assert runs("--retry --allow-missing", [7, 7], "0.9") == "absent"
         steps = "1.1", "/a=1", "/a=2", "8.1", "10.1", "30", "/a=3", "1.1", "/a=4"
         assert (
-            runs("--retry -n3", [7] * 5 + [0, 7], *steps)
+            runs("--retry -n3 --allow-missing", [7] * 5 + [0, 7], *steps)
             == "absent, absent, created 1, created 2, created 2, created 2, changed 3, changed 3"
         )
         assert (script.warnings[1::2], script.done.status) == (["1", "2", "4", "8", "10", "1"], 0)
@@ -324,6 +345,6 @@ class TestExec:
         sent, start_s, handler = [], scene.clock.time(), signal.getsignal(number)
         monkeypatch.setattr(watch.subprocess, "Popen", start)
         monkeypatch.setattr(watch.os, "killpg", signal_group)
-        script.run("/a --exec job", "0")
+        script.run("/a --exec job --allow-missing", "0")
         assert sent == [(-7, signal.SIGTERM), *[(-7, signal.SIGKILL)] * (ends_s > 5)]
         assert (script.done.status, script.steps, signal.getsignal(number)) == (130, ["0"], handler)

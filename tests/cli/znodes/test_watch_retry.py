@@ -30,7 +30,7 @@ def test_a_retry_outlasts_an_outage_and_a_signal_ends_the_wait(znoded, server):
         Path("go").touch()
         server.start()
         line_with(process, "exists /outage =a")
-        znoded.ok("rm", "/outage")
+        znoded.ok("set", "/outage", "b")
         assert "retrying in 1 s\n" in process.stderr
         process.terminate()
         assert process.wait() == 130

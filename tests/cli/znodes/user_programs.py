@@ -113,7 +113,8 @@ class UserPrograms:
 
     @pytest.mark.parametrize("options", [[], ["--recursive"]])
     def test_exec_gets_the_newest_state(self, znoded, client, options):
-        with znoded.process("watch", "/b", *options, "--exec", f"{REPORT}; {UNTIL_GO}; false") as process:
+        command = f"{REPORT}; {UNTIL_GO}; false"
+        with znoded.process("watch", "/b", *options, "--allow-missing", "--exec", command) as process:
             assert process.stdout.readline() == "absent /b \n"
             client.create("/b", b"1")
             client.set("/b", b"2")

@@ -26,13 +26,13 @@ def cell(tmp_path):
 
 
 def check_nested_command(page, cell, directory):
-    """The example's first run fails, since the znode is missing. Only the profile names the cluster."""
+    """The example waits, since the znode is missing. Only the profile names the cluster."""
     script = page.script("workers.txt", {"prod": profile_of(cell[0], cell.addresses)})
     env = {"PATH": f"{os.path.dirname(sys.executable)}:{os.defpath}", "PYTHONPATH": str(ROOT)}
     file = directory / "workers.txt"
     with subprocess.Popen(f"exec env {script}", shell=True, cwd=directory, env=env, stderr=subprocess.PIPE) as watch:
         try:
-            assert b"retrying in 1 s\n" in watch.stderr
+            assert any(b"does not exist" in line for line in watch.stderr)
             Znoded(cell.addresses).ok("create", "-p", "/app/workers/first")
             wait_until(lambda: file.exists() and file.read_text() == "first\n")
         finally:

@@ -38,7 +38,7 @@ _COLOURS = {"created": "green", "changed": "yellow", "deleted": "red"}
 #: A sentinel in the queue of stale paths: re-read all of them.
 EVERYTHING = ""
 POLL_S, STOP_TIMEOUT_S = 0.02, 5.0
-#: How often --exec re-reads the znode, since a change hidden by an ACL consumes the watch without an event.
+#: How often --exec re-reads the znode, since a change that an ACL hides sends no event.
 REREAD_S = 10.0
 FIRST_RETRY_S, MAX_RETRY_S = 1.0, 10.0
 
@@ -64,13 +64,17 @@ class Retries:
 
     def record(self, status: int) -> None:
         """Record the exit status of the user's command. A failure schedules a retry; a success resets the back-off."""
-        self.is_pending = status != 0
-        if self.is_pending:
+        if status:
+            self.is_pending = True
             delay_s = self._backoff.next()
             self._due_s = time.monotonic() + delay_s
             warn(f"retrying in {delay_s:g} s")
         else:
-            self._backoff.reset()
+            self.cancel()
+
+    def cancel(self) -> None:
+        self.is_pending = False
+        self._backoff.reset()
 
     def is_due(self) -> bool:
         return self.is_pending and time.monotonic() >= self._due_s
@@ -82,6 +86,7 @@ class Retries:
 @click.option("-n", "--count", type=click.IntRange(1), help="Exit after so many changes.")
 @click.option("--exec", "command", metavar="COMMAND", help="Run it now and after changes, with the value as its input.")
 @click.option("--retry", is_flag=True, help="With --exec: repeat a failed run, with a back-off, until one succeeds.")
+@click.option("--allow-missing", is_flag=True, help="With --exec: also run it, with no input, if the znode is missing.")
 @json_option
 @connection_options
 def watch(
@@ -91,11 +96,12 @@ def watch(
     count: int | None,
     command: str | None,
     retry: bool,
+    allow_missing: bool,
     as_json: bool,
 ) -> int:
     """Print the state of a znode, then each change of it and of its list of children. It need not exist yet."""
-    if retry and command is None:
-        raise click.UsageError("--retry needs --exec")
+    if (retry or allow_missing) and command is None:
+        raise click.UsageError(f"{'--retry' if retry else '--allow-missing'} needs --exec")
     with connection.open(waits=True) as client, errors_for(path):
         watcher = Watcher(connection, client, path, recursive)
         state = watcher.begin()
@@ -103,6 +109,11 @@ def watch(
             warn(f"{path}: no such znode yet{hint}")
         if command is not None:
             for newest in watcher.newest_states(count):
+                if newest.revision is None and not allow_missing:
+                    warn(f"{path} does not exist; the command runs once it does, or with --allow-missing")
+                    watcher.retries.cancel()
+                    status = 1
+                    continue
                 status = _execute(command, newest, as_json)
                 if retry:
                     watcher.retries.record(status)
@@ -217,7 +228,7 @@ class Watcher:
         """
         last, changed, total, read_s = None, {EVERYTHING}, 0, time.monotonic()
         while True:
-            if not self._watch and time.monotonic() > read_s + REREAD_S:
+            if time.monotonic() > read_s + REREAD_S:
                 read_s = time.monotonic()
                 self._stale.put(self._root)
             is_retry_due = self.retries.is_due()
