@@ -10,7 +10,6 @@ from tests.cli.in_memory import ALWAYS, WRITES
 from tests.cli.running import Znoded
 from tests.cli.scene import ANN, dump, entries, facts
 from tests.cli.subtree.states import EPHEMERAL, HIDDEN, node, state
-from znoded.cli.subtree import plan_text
 from znoded.cli.subtree.dump_format import Entry, parse_dump
 from znoded.cli.subtree.footprint import Footprint, only_arguments
 from znoded.cli.znodes.exclusions import Exclusions
@@ -24,11 +23,11 @@ def scene(scene):
     return scene
 
 
-def test_an_exclusion_wins_over_a_deletion_which_wins_over_the_source_and_its_gaps():
+def test_an_exclusion_wins_over_a_deletion_which_wins_over_the_source_and_its_ignored_files():
     paths = "/ /file /gap /gap/file /gap/x /old /old/in /old/in/keep /old/in/keep/x /old/y"
     before = state(dict.fromkeys(paths.split(), "") | {"/e": EPHEMERAL, "/h": HIDDEN})
     files = {path: Entry(path) for path in ("/", "/file", "/gap", "/gap/file")}
-    source = Source(files, {"/gap": "a gap", "/absent": "another"})
+    source = Source(files, {}, ignored=["/gap", "/absent"])
     for prune, unwanted, *expected in [
         (False, "", "", "", "/old/y"),
         (True, "", "/old/y /e /h", "/gap", ""),
@@ -91,11 +90,12 @@ def test_an_empty_source_is_refused_only_if_pruning_would_delete(scene):
 
 
 def test_gaps_near_the_root_are_named_first(scene, monkeypatch):
-    monkeypatch.setattr(plan_text, "SHOWN_NAMES", 2)
+    monkeypatch.setattr("znoded.cli.znodes.source.MAX_SHOWN_GAPS", 2)
     denied = {"ephemeral": True, "next_sequence": 2**31 - 1}
-    file = dump(dict.fromkeys(("/a/1", "/a/2", "/a/3", "/z", "/y"), denied), partial=True)
-    assert scene.run("apply", "/", "-", stdin=file).err == ["/y /z 3"]
-    assert scene.run("apply", "/", "-", "--prune", stdin=file).err == ["/ /y 4"]
+    gaps = dict.fromkeys(("/a/1", "/a/2", "/a/3", "/z", "/y"), denied)
+    assert scene.refusal("apply", "/", "-", stdin=dump(gaps)) == ["/y /z 3"]
+    assert scene.refusal("apply", "/", "-", "--prune", stdin=dump(gaps, partial=True)) == ["/ /y 4"]
+    assert scene.refusal("apply", "/", "-", "--delete=/a", "--exclude=y", stdin=dump(gaps)) == ["/z"]
 
 
 def test_counters_come_from_a_dump_and_back_with_an_undo(scene):
@@ -109,12 +109,13 @@ def test_counters_come_from_a_dump_and_back_with_an_undo(scene):
     assert [scene.counter(path) for path in ("/a/near", "/a/far", "/a/plain")] == [4, 0, 0]
 
 
-def test_what_is_hidden_or_ephemeral_is_left_with_all_below_it(scene):
+def test_what_is_hidden_or_ephemeral_is_left_with_all_below_it_only_when_asked(scene):
     scene.put({"/hidden": ("", "bob")})
     scene.client.create("/lock", ephemeral=True)
     was, file = scene.state(), dump({"/hidden/x/y": "1", "/lock": "2", "/lock/x": "3"})
-    report = scene.run("apply", "/", "-", "--skip-denied", stdin=file).out
-    assert ([each["path"] for each in report["leave"]], report["undo"]) == (["/hidden", "/lock"], None)
+    assert scene.refusal("apply", "/", "-", "--skip-denied", stdin=file) == ["/hidden", "/lock"]
+    report = scene.run("apply", "/", "-", "--skip-denied", "--exclude=lock", stdin=file).out
+    assert ([each["path"] for each in report["leave"]], report["undo"]) == (["/hidden"], None)
     assert scene.state() == was
 
 

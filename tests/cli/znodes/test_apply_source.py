@@ -2,14 +2,16 @@
 
 import json
 import os
+import shlex
 import shutil
 import subprocess
+import sys
 from pathlib import Path
 from unittest.mock import patch
 
 import pytest
 
-from tests.cli.running import Znoded
+from tests.cli.running import MAIN, Znoded
 from tests.cli.znodes.subtree_commands import meanwhile, state, write_files
 from tests.cli.znodes.tree_commands import ANN, ONLY_ANN, Chrooted
 from znoded.cli.subtree.dump_format import parse_dump, temporary_dump
@@ -17,6 +19,8 @@ from znoded.cli.subtree.refusal import Refusal
 from znoded.cli.subtree.tree_reader import EMPTY_STAT, Znode
 from znoded.cli.znodes import source_directory
 from znoded.cli.znodes.exclusions import Exclusions
+from znoded.cli.znodes.source_checkout import CONFLICT
+from znoded.testing import Server
 
 POINTER = b"version https://git-lfs.github.com/spec/v1\noid sha256:" + b"a" * 64 + b"\nsize 5\n"
 either_way = pytest.mark.parametrize("tracked", [False, True])
@@ -294,7 +298,7 @@ def test_every_kind_of_pattern_counts_but_not_for_a_tracked_file(repository, tmp
     assert values(source).keys() == {f"/{name}" for name in (*applied, "eu/db", "us/db", "us/.gitignore")}
 
 
-def test_an_ignored_directory_is_left_out_whole(repository):
+def test_an_ignored_directory_is_left_out_whole_unless_it_is_the_source(repository):
     files = ["build/a/made", ":odd/made", "new/build/made", "only/build/made", "only/.env", "new/file", "conf/eu/made"]
     write_files(repository, {".gitignore": b"build/\n:odd/\nempty/\neu/\n.env"} | dict.fromkeys(files, b""))
     (repository / "empty").mkdir()
@@ -305,11 +309,29 @@ def test_an_ignored_directory_is_left_out_whole(repository):
         ["/.env", "/build"],
         ["/db"],
     )
-    for part in "build", "build/a", "empty":
-        with pytest.raises(Refusal, match=r"git ignores.*git init"):
-            read(repository / part)
+    for part, expected in ("build", ["/a/made"]), ("build/a", ["/made"]), ("empty", []):
+        source = read(repository / part)
+        assert (list(values(source)), source.ignored, source.gaps) == (expected, [], {})
     git(repository / "build", "init")
     assert (list(values(read(repository / "build"))), "/build" in read(repository).ignored) == (["/a/made"], True)
+
+
+def test_an_ignored_source_is_plain_only_if_git_has_none_of_its_files(repository):
+    write_files(repository, {".gitignore": b"eu/\nbuild/", "conf/eu/.env": b"secret", "build/made": b""})
+    git(repository, "rm", "--cached", "conf/eu/db")
+    source = read(repository / "conf/eu")
+    assert (values(source), list(source.gaps)) == ({}, ["/"])
+    git(commit(repository, {}), "rebase", "--exec", "false", "--root", check=False)
+    write_files(repository, {".git/info/exclude": b"build/"})
+    git(write_files(repository / "build/nested", {".gitignore": b".env", ".env": b"secret"}), "init")
+    source = read(repository / "build")
+    assert (source.gaps, "/made" in source.entries, source.ignored) == ({}, True, ["/nested/.env"])
+
+
+@pytest.mark.parametrize("patterns", [{".gitignore": b"out/*"}, {"out/.gitignore": b"*\n!.gitignore"}])
+def test_a_directory_of_ignored_files_is_a_gap(repository, patterns):
+    source = read(write_files(repository, patterns | {"out/.env": b"secret"}) / "out")
+    assert (list(source.gaps), source.ignored) == (["/"], ["/.env"])
 
 
 def test_each_repository_and_worktree_has_its_own_patterns(clone, tmp_path):
@@ -344,7 +366,7 @@ def test_an_ignored_link_is_left_out_wherever_it_leads(repository):
     write_files(repository, {".gitignore": b"link*"})
     for name, target in ("link1", "top"), ("link2", "nowhere"), ("link3", ".."):
         (repository / name).symlink_to(target)
-    assert (read(repository).ignored, read(repository, tracked=True).warnings) == (["/link1", "/link2", "/link3"], [])
+    assert (read(repository).ignored, read(repository).gaps) == (["/link1", "/link2", "/link3"], {})
 
 
 def test_no_program_of_the_repository_is_run(repository):
@@ -354,13 +376,34 @@ def test_no_program_of_the_repository_is_run(repository):
 
 
 @either_way
-def test_a_merge_conflict_is_a_gap_until_the_file_is_edited(repository, tracked):
+def test_an_unmerged_file_is_a_gap_whatever_it_holds_until_it_is_added(repository, tracked):
+    def change(side, deleted):
+        (repository / deleted).unlink()
+        (repository / "link").symlink_to(f"{side}.target")
+        files = {name: side.encode() for name in ("top", "short", "conf/eu/db", "conf/us/db") if name != deleted}
+        commit(repository, files | {"binary": b"\0" + side.encode(), f"{side}.target": b""})
+
+    commit(repository, {".gitattributes": b"short conflict-marker-size=3", "example": b"<<<<<<< HEAD\n"})
     git(repository, "checkout", "-b", "other")
-    git(commit(repository, {"top": b"theirs"}), "checkout", "-")
-    git(commit(repository, {"top": b"ours", "example": b"<<<<<<< HEAD\n"}), "merge", "other", check=False)
+    change("theirs", "conf/eu/db")
+    git(repository, "checkout", "-")
+    change("ours", "conf/us/db")
+    git(repository, "merge", "other", check=False)
+    unmerged = ["/binary", "/conf/eu/db", "/conf/us/db", "/link", "/short", "/top"]
+    assert list(read(repository, tracked).gaps) == unmerged
+    (write_files(repository, {"top": b"both"}) / "conf/us/db").unlink()
+    assert read(repository, tracked).gaps == dict.fromkeys(unmerged, CONFLICT)
+    git(repository, "add", ".")
     source = read(repository, tracked)
-    assert (list(source.gaps), "/top" in source.entries) == (["/top"], False)
-    assert values(read(write_files(repository, {"top": b"both"}), tracked))["/top"] == b"both"
+    assert (source.gaps, values(source)["/top"]) == ({}, b"both")
+
+
+@pytest.mark.parametrize("kind", ["LITERAL", "GLOB", "NOGLOB", "ICASE"])
+def test_the_pathspec_variables_of_a_hook_do_not_count(repository, monkeypatch, kind):
+    commit(repository, {".gitignore": b"build/", "conf/build/made": b"", "CONF/other": b""})
+    expected = read(repository / "conf")
+    monkeypatch.setenv(f"GIT_{kind}_PATHSPECS", "1")
+    assert (read(repository / "conf"), expected.ignored) == (expected, ["/build"])
 
 
 def test_mounts_and_their_copies_give_only_their_keys(tmp_path):
@@ -406,11 +449,13 @@ def test_a_mount_that_is_updated_meanwhile_is_read_again(tmp_path, part):
         ("a/**/x", "a/x a/b/c/x", "b/a/x"),
         ("*/x", "a/x", "x a/b/x"),
         ("a?[!0-9]", "abc", "ab1 a/c"),
-        ("a[(", "a[(", "a"),
+        (r"a\[(", "a[(", "a"),
+        (r"\{a,b\}", "{a,b}", "a"),
+        ("[{|:-]a,b", "{a,b -a,b", "a"),
+        (r"a\\b", r"a\b", "ab"),
         (r"a\*", "a*", "ab"),
-        ("!a", "!a", "a"),
+        (r"\!a", "!a", "a"),
         ("#a", "b/#a", "a"),
-        ("", "", "a"),
     ],
 )
 def test_patterns(glob, excluded, included):
@@ -418,10 +463,32 @@ def test_patterns(glob, excluded, included):
     assert [name for name in f"{excluded} {included}".split() if exclusions.covers(f"/shop/{name}")] == excluded.split()
 
 
-@pytest.mark.parametrize(("glob", "advice"), [("./", r"write \*"), ("[z-a]", "in order"), ("a\\", "backslash")])
-def test_an_invalid_pattern_is_refused(glob, advice):
-    with pytest.raises(Refusal, match=advice):
-        Exclusions("/shop", [glob])
+@pytest.mark.parametrize(
+    ("globs", "advice"),
+    [
+        (["", "./"], r"write \*"),
+        (["[z-a]"], "in order"),
+        (["job-[[:digit:]]*", "[:digit:]", "[[.a.]]", "[[=a=]]", "[a[:space:]]"], "write a set"),
+        (["a[", "a]", "[]", "[!]", "[]a]", "[a/b]", r"[\]]", r"[\d]", "[a-z&&b]", "[+--]"], "write a set"),
+        (["{a,b}", "job-{1..3}", "a{", "a|b", "@(a)", "!(a)", "x+(a)"], "each alternative"),
+        (["!keep", "^locks$"], "no negation"),
+        (["a\\", r"db\locks", r"job-\d+", r"a\/b"], "backslash"),
+        (["db/**.bak", "a**", "***"], "between slashes"),
+        (["..", "../locks", "a/../b", "/shop/.."], "without"),
+        (["locks ", " locks", "a\nb", "locks\r"], "one pattern"),
+    ],
+)
+def test_an_unsupported_pattern_is_refused(globs, advice):
+    for glob in globs:
+        with pytest.raises(Refusal, match=advice):
+            Exclusions("/shop", [glob])
+
+
+@pytest.mark.parametrize("source", ["../conf", "/tmp/{a}/[b"])
+def test_the_source_at_the_start_of_a_pattern_may_have_any_name(source):
+    assert Exclusions("/shop", [f"{source}/db"], source).covers("/shop/db")
+    with pytest.raises(Refusal, match="each alternative"):
+        Exclusions("/shop", [source + "/{a,b}"], source)
 
 
 def test_the_root_is_no_pattern():
@@ -464,13 +531,15 @@ class TestCommand(Chrooted):
         was, dump = state(client, "/a"), znoded("dump", "/a", "--skip-denied").raw
         for login in ANN, ():
             client.create("/a/stale")
-            done = znoded("apply", "/a", "-", "--prune", *login, stdin=dump)
-            assert (state(client, "/a"), "/a/secret (left out" in done.err) == (was, True)
+            command = "apply", "/a", "-", "--prune", *login
+            assert "/a/secret (left out" in znoded.fails(*command, stdin=dump)
+            znoded.ok(*command, "--exclude=secret", stdin=dump)
+            assert state(client, "/a") == was
         for old, new in (b"permission", b"redacted"), (b"2147483647", b"0"):
             assert parse_dump(dump.replace(old, new)).denied == ["/secret"]
         done = znoded("load", "/b", "--skip-denied", stdin=dump)
         assert (client.get_children("/b"), "/b/secret" in done.err) == (["open"], True)
-        znoded.ok("apply", "/a", "-", "--prune", "--delete", "/a/secret/child", *ANN, stdin=dump)
+        znoded.ok("apply", "/a", "-", "--assume-complete", "--delete", "/a/secret/child", *ANN, stdin=dump)
         assert client.get_children("/a/secret") == []
         znoded.ok("apply", "/a", "-", "--prune", "--assume-complete", *ANN, stdin=dump)
         assert client.get_children("/a") == ["open"]
@@ -478,15 +547,21 @@ class TestCommand(Chrooted):
     def test_a_temporary_dump_prunes_nothing(self, znoded, client):
         client.create("/a/other/child", makepath=True)
         dump = Path(temporary_dump("undo", "/a", [(Znode("/a/saved", EMPTY_STAT, b"1"), False)]))
-        assert znoded.json("apply", "/a", dump, "--prune")["leave"] == [{"path": "/a", "reason": "a partial dump"}]
+        assert "/a (a partial dump)" in znoded.fails("apply", "/a", dump, "--prune")
+        znoded.ok("apply", "/a", dump, "--assume-complete")
         assert set(state(client, "/a")) == {"", "/other", "/other/child", "/saved"}
 
-    def test_an_incomplete_checkout_prunes_only_elsewhere(self, znoded, client, originals, clone):
-        znoded.ok("apply", "/a", originals / "whole")
-        was = state(client, "/a")
+    def test_an_incomplete_checkout_is_refused_unless_its_gaps_are_excluded(self, znoded, client, originals, clone):
+        znoded.ok("apply", "/a", originals / "whole", "--exclude=inner")
         client.create("/a/conf/stale")
-        znoded.ok("apply", "/a", write_files(clone, {"top": POINTER}), "--prune")
-        assert state(client, "/a") == was
+        was, command = state(client, "/a"), ("apply", "/a", write_files(clone, {"top": POINTER, "conf/eu/db": b"new"}))
+        for options, status in ([], 1), (["--prune"], 1), (["-n"], 1), (["-n", "--exit-code"], 2):
+            done = znoded(*command, *options)
+            assert (done.status, done.out, state(client, "/a")) == (status, "", was)
+            assert "/a/top (a Git LFS pointer: run `git lfs pull`), /a/conf/shared lib (not checked out)" in done.err
+        znoded.ok(*command, "--prune", "--exclude=top", "--exclude=shared lib")
+        del was["/conf/stale"]
+        assert state(client, "/a") == was | {"/conf/eu/db": (b"new", was["/conf/eu/db"][1])}
         znoded.ok("apply", "/a", clone, "--assume-complete")
         assert client.get("/a/top")[0] == POINTER
 
@@ -495,8 +570,7 @@ class TestCommand(Chrooted):
         znoded.ok("apply", "/a", repository)
         was, command = state(client, "/a"), ("apply", "/a", tmp_path / "empty", "--prune", *tracked)
         git(tmp_path, "clone", "--no-checkout", repository, "empty")
-        assert "is empty, and git has not finished" in znoded.fails(*command)
-        znoded.ok(*command, "--allow-empty")
+        assert "is incomplete" in znoded.fails(*command, "--allow-empty")
         assert state(client, "/a") == was
         znoded.ok(*command, "--allow-empty", "--assume-complete")
         assert client.get_children("/a") == []
@@ -521,14 +595,16 @@ class TestCommand(Chrooted):
         (tmp_path / "link").symlink_to(".env")
         commit(tmp_path, {".gitignore": b".env\nbuild/\n", ".env": b"secret", "build/made": b"", "host": b"1"})
         write_files(tmp_path, {"untracked": b"", "host": b"2"})
-        assert "secret" not in repr(znoded("apply", "/a", tmp_path, "--tracked"))
+        for options in [], ["--tracked"]:
+            assert "/a/link (a link to what git" in znoded.fails("apply", "/a", tmp_path, *options)
+        assert "secret" not in znoded.ok("apply", "/a", tmp_path, "--tracked", "--exclude=link")
         assert (sorted(client.get_children("/a")), client.get("/a/host")[0]) == ([".gitignore", "host"], b"2")
-        for options in ["-n"], ["-n", "--json"], ["--assume-complete"], ["--json"]:
-            done = znoded("apply", "/a", tmp_path, *options)
+        for options in ["-n"], ["-n", "--json"], [], ["--json"]:
+            done = znoded("apply", "/a", tmp_path, "--assume-complete", *options)
             assert ("secret" in repr(done), ": /a/.env, /a/build, /a/link\n" in done.err) == (False, True)
         assert json.loads(done.out)["ignored"] == ["/a/.env", "/a/build", "/a/link"]
         assert sorted(client.get_children("/a")) == [".gitignore", "host", "untracked"]
-        assert "tracks no file" in znoded("apply", "/b", tmp_path / "build", "--tracked").err
+        assert "tracks no file" in znoded.fails("apply", "/b", tmp_path / "build", "--tracked")
         assert "not a directory" in znoded.fails("apply", "/a", "-", "--tracked")
 
     def test_the_znode_of_an_ignored_file_is_deleted_only_by_name(self, znoded, client, tmp_path):
@@ -564,8 +640,93 @@ class TestCommand(Chrooted):
         assert client.get("/a/alias")[0] == b"new"
 
 
-def test_only_a_dumps_own_unfinished_file_is_skipped(tmp_path):
-    name, record = ".znoded-dump.partial", b"znoded-dump-record 1\n"
-    write_files(tmp_path, {f"empty/{name}": b"", f"first/{name}": record, f"other/{name}": b"mine"})
-    write_files(tmp_path, {"dumped/.znoded-dump": record, f"dumped/a/{name}": b"half"})
-    assert (values(read(tmp_path)), values(read(tmp_path / "dumped/a"))) == ({f"/other/{name}": b"mine"}, {})
+def test_the_unfinished_file_of_a_dump_is_a_gap(tmp_path):
+    source = read(write_files(tmp_path, {"a/.znoded-dump.partial": b"half", "a/whole": b"1"}))
+    assert (list(source.gaps), values(source)) == (["/a/.znoded-dump.partial"], {"/a/whole": b"1"})
+
+
+class TestRealHooks:
+    """git runs `apply` in a hook. The source `conf` has an ignored directory, and its file `top` has the value 1."""
+
+    @pytest.fixture(scope="class")
+    @classmethod
+    def hosts(cls):
+        with Server() as server:
+            yield server.hosts
+
+    @pytest.fixture
+    def work(self, tmp_path):
+        git(work := write_files(tmp_path / "work", {".gitignore": b"build/"}), "init", "--initial-branch=main")
+        return commit(work, {"conf/top": b"1", "conf/build/secret": b""})
+
+    @pytest.fixture
+    def hook(self, hosts, tmp_path):
+        """Returns a function that installs a hook. That returns one that gives the values which the hook applied."""
+        znoded, root, log = Znoded(hosts), f"/{tmp_path.name}", tmp_path / "log"
+
+        def applied():
+            assert log.read_text().endswith("succeeded\n"), log.read_text()
+            return {name: znoded.ok("get", f"{root}/{name}") for name in znoded.ok("ls", root).split()}
+
+        def install(git_directory, name, arguments="conf", before=""):
+            command = shlex.join([sys.executable, "-c", MAIN, "apply", "--hosts", hosts, "--prune", root])
+            script = f"#!/bin/sh\n{before}\nexec > {log} 2>&1\n{command} {arguments} && echo succeeded\n"
+            (write_files(git_directory, {f"hooks/{name}": script.encode()}) / "hooks" / name).chmod(0o755)
+            return applied
+
+        return install
+
+    @pytest.mark.parametrize(
+        ("name", "command", "before", "arguments"),
+        [
+            ("post-commit", "--literal-pathspecs commit -am2", "", "conf"),
+            ("post-commit", "--icase-pathspecs --git-dir=.git --work-tree=. commit -am2", "", "conf"),
+            ("pre-commit", "--glob-pathspecs commit -m2 conf/top", "cd conf", ". --tracked"),
+            ("post-checkout", "--noglob-pathspecs checkout -b other", "", "conf"),
+        ],
+    )
+    def test_in_a_checkout(self, work, hook, name, command, before, arguments):
+        applied = hook(work / ".git", name, arguments, before)
+        git(write_files(work, {"conf/top": b"2"}), *command.split())
+        assert applied() == {"top": "2"}
+
+    def test_in_a_linked_worktree(self, work, hook, tmp_path):
+        git(work, "worktree", "add", linked := tmp_path / "linked")
+        applied = hook(work / ".git", "pre-commit", ".", "cd conf")
+        git(write_files(linked, {"conf/top": b"2", "conf/build/secret": b""}), "commit", "-am2")
+        assert applied() == {"top": "2"}
+
+    def test_for_another_repository(self, work, hook, tmp_path):
+        other = commit(tmp_path / "other", {"file": b"1"})
+        applied = hook(other / ".git", "pre-commit", f"{work}/conf --tracked")
+        git(write_files(other, {"file": b"2"}), "--git-dir=.git", "--work-tree=.", "commit", "-am2")
+        assert applied() == {"top": "1"}
+
+    def test_before_the_commit_that_ends_a_conflict(self, work, hook):
+        git(work, "checkout", "-b", "other")
+        git(commit(work, {"conf/top": b"theirs"}), "checkout", "main")
+        git(commit(work, {"conf/top": b"ours"}), "merge", "other", check=False)
+        applied = hook(work / ".git", "pre-commit")
+        git(write_files(work, {"conf/top": b"both"}), "commit", "-am2")
+        assert applied() == {"top": "both"}
+
+    @pytest.mark.parametrize(("name", "command"), [("post-merge", "merge"), ("post-rewrite", "rebase")])
+    def test_after_a_pull(self, work, hook, name, command):
+        git(work, "checkout", "-b", "other")
+        git(commit(work, {"conf/top": b"2"}), "checkout", "main")
+        applied = hook(commit(work, {"conf/own": b"3"}) / ".git", name)
+        git(work, command, "other")
+        assert applied() == {"top": "2", "own": "3"}
+
+    def test_after_a_push_to_a_bare_repository(self, work, hook, tmp_path):
+        git(tmp_path, "init", "--bare", "--initial-branch=main", bare := tmp_path / "bare")
+        deployed = write_files(tmp_path / "deployed", {"conf/build/secret": b""})
+        applied = hook(bare, "post-receive", f"{deployed}/conf", f"export GIT_WORK_TREE={deployed}; git checkout -f")
+        git(work, "push", bare, "main")
+        assert applied() == {"top": "1"}
+
+    def test_after_a_push_to_a_checkout(self, work, hook, tmp_path):
+        git(tmp_path, "clone", "-c", "receive.denyCurrentBranch=updateInstead", work, live := tmp_path / "live")
+        applied = hook(write_files(live, {"conf/build/secret": b""}) / ".git", "post-receive", "conf", "cd ..")
+        git(commit(work, {"conf/top": b"2"}), "push", live, "main")
+        assert applied() == {"top": "2"}

@@ -86,7 +86,7 @@ def test_a_second_dump_touches_only_what_has_changed(scene, dump, top):
     scene.put({"/p/a": "1", "/p/d/é b": "2\r\n", "/p/empty": "", "/p/big": LFS_POINTER})
     assert dump()["write"] == ["a", "big", "d", "d/é b", "empty"]
     assert (top / "d/é b").read_bytes() == b"2\r\n"
-    assert_apply_changes_nothing(scene, top)
+    assert_apply_changes_nothing(scene, top, "--assume-complete")  # for the LFS pointer
     before = stamps(top)
     assert (dump("--prune")["changed"], stamps(top)) == (False, before)
     scene.put({"/p/a": "3"})
@@ -383,7 +383,8 @@ def test_a_file_that_was_edited_and_applied_is_pruned_with_its_znode(scene, dump
 def test_apply_does_not_prune_what_the_dump_could_not_read(scene, dump, top):
     scene.put({"/p/open": "1", "/p/s": ("", "ann"), "/p/s/k": "2"})
     dump("--skip-denied")
-    assert not scene.run("apply", "/p", top, "--prune", *ANN).out["changed"]
+    assert scene.refusal("apply", "/p", top, "--prune", *ANN) == [f"{top} /p/s"]
+    assert not scene.run("apply", "/p", top, "--prune", "--exclude=s", *ANN).out["changed"]
     dump(*ANN)
     shutil.rmtree(top / "s")
     assert len(scene.run("apply", "/p", top, "--prune", *ANN).out["delete"]) == 2
@@ -396,13 +397,14 @@ def test_apply_does_not_prune_what_the_dump_excluded(scene, dump, top, glob):
 
     scene.put({"/p/a": "1", "/p/d/b": "2"})
     dump("--exclude", glob)
-    assert (pruned(), bool(pruned("--assume-complete"))) == ([], True)
+    assert "left out by dump --exclude" in scene.znoded.fails("apply", "/p", top, "--prune", "--allow-empty")
+    assert (pruned("--exclude", glob), bool(pruned("--assume-complete"))) == ([], True)
     dump()
     shutil.rmtree(top / "d")
     assert len(pruned()) == 2
 
 
-def test_apply_prunes_beside_what_the_dump_excluded_and_warns_only_without_the_pattern(scene, dump, top):
+def test_apply_prunes_beside_what_the_dump_excluded_only_with_the_pattern(scene, dump, top):
     scene.put({"/p/a": "1", "/p/b": "2", "/p/locks/1": ""})
     dump("--exclude", "locks/*")
     scene.put({"/p/locks/2": ""})
@@ -410,10 +412,16 @@ def test_apply_prunes_beside_what_the_dump_excluded_and_warns_only_without_the_p
     dump("--exclude", "locks/*")
     assert stamps(top) == before
     (top / "b").unlink()
-    done = scene.znoded("apply", "/p", top, "--prune")
-    assert ("/p/locks (left out by dump --exclude)" in done.err, "/p/b" in done.out) == (True, True)
+    assert "/p/locks (left out by dump --exclude)" in scene.znoded.fails("apply", "/p", top, "--prune")
+    done = scene.znoded("apply", "/p", top, "--prune", "--exclude", "locks/*")
+    assert ("warning" in done.err, "/p/b" in done.out) == (False, True)
     assert scene.znoded.ok("ls", "/p/locks").split() == ["1", "2"]
-    assert scene.znoded("apply", "/p", top, "--prune", "--exclude", "locks/*").err == ""
+
+
+def test_an_unsupported_pattern_is_refused(scene, top):
+    scene.put({"/p/job-7": "1"})
+    error = scene.znoded.fails("dump", "/p", "--directory", top, "--exclude", "job-[[:digit:]]")
+    assert ("not a supported pattern" in error, top.exists()) == (True, False)
 
 
 def test_an_excluded_subtree_is_not_read_and_a_mistyped_pattern_is_named(scene, top):
@@ -505,7 +513,7 @@ def test_after_a_kill_at_any_step_a_repeat_or_the_reverse_finishes(scene, dump, 
         ):
             status = scene.run("dump", "/p", "--directory", top, "--prune").status
         assert (top / "a").read_text() in ("1", "5")
-        assert RECORD not in scene.znoded.ok("apply", "/elsewhere", top, "-n")
+        assert RECORD not in scene.znoded.ok("apply", "/elsewhere", top, "-n", "--assume-complete")
         store(wanted := old if is_reversed else new)
         dump("--prune")
         assert {f"/p/{name}": text for name, text in files(top).items() if text} == wanted
@@ -537,7 +545,7 @@ def test_apply_of_the_result_changes_nothing_after_any_changes(scene, dump, top,
             elif not (client.exists(child := f"{path}/{chance.choice(names)}") or client.exists(path).ephemeralOwner):
                 client.create(child, value, ephemeral=action > 0.93)
         dump("--prune", "--allow-loss", *ANN)
-        assert_apply_changes_nothing(scene, top, *ANN)
+        assert_apply_changes_nothing(scene, top, "--assume-complete", *ANN)  # for the LFS pointer and .gitmodules
         for file in filter(os.path.isfile, set(top.rglob("*")) - {top / RECORD}):
             path = f"/p/{file.relative_to(top)}"
             value, status = client.get(path)

@@ -35,7 +35,7 @@ def test_entries_are_in_the_order_of_a_walk_and_links_are_grouped_by_file(tmp_pa
     values = {"/r": None, "/r/a": None, "/r/a/x": b"2", "/r/a-b": b"1", "/r/c": b"3", "/r/hard": b"3", "/r/soft": b"2"}
     assert [(path, each and each.value) for path, each in source.entries.items()] == list(values.items())
     assert sorted(map(sorted, source.aliases)) == [["/r/a/x", "/r/soft"], ["/r/c", "/r/hard"]]
-    assert (source.gaps, source.ignored, source.warnings) == ({}, [], [])
+    assert (source.gaps, source.ignored) == ({}, [])
 
 
 @pytest.mark.parametrize(("limit", "enough"), [("MAX_ZNODES", 7), ("MAX_BYTES", 16), ("MAX_VALUE_BYTES", 5)])
@@ -117,8 +117,12 @@ def test_only_a_whole_lfs_pointer_is_a_gap(tmp_path):
     assert (list(source.gaps), list(source.entries)) == (["/r/pointer"], ["/r", "/r/manual"])
 
 
+def test_a_file_that_git_crypt_has_not_unlocked_is_a_gap(tmp_path):
+    assert list(read(write_files(tmp_path, {"key": b"\0GITCRYPT\0\x93", "text": b"GITCRYPT"})).gaps) == ["/r/key"]
+
+
 def test_a_pattern_is_relative_to_the_root_and_only_a_star_covers_all_children():
-    exclusions = Exclusions("/r.s", ["src/top", "one/?", "set/[^a]", "all/*", "", "idle"], "./src/")
+    exclusions = Exclusions("/r.s", ["src/top", "one/?", "set/[^a]", "all/*", "idle"], "./src/")
     paths = "/r.s/top", "/r.s/src/top", "/r.s/set/b", "/r.s/set/a", "/r.s/in/top", "/rxs/top", "/top"
     assert list(filter(exclusions.covers, paths)) == list(paths[:3])
     assert [exclusions.covers_children(f"/r.s/{name}") for name in ("top", "all", "one", "set")] == [

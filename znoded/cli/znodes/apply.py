@@ -39,8 +39,7 @@ from znoded.cli.subtree.tree_reader import EMPTY_STAT, Znode, report_denied
 from znoded.cli.subtree.undo import change_undo
 from znoded.cli.subtree.undo_plan import undo_difference
 from znoded.cli.znodes.exclusions import Exclusions
-from znoded.cli.znodes.source import Entries, Source, exposing_links, scope_of
-from znoded.cli.znodes.source_checkout import GIT, UNCOMMITTED, UNKNOWN_HEAD
+from znoded.cli.znodes.source import Entries, Source, exposing_links, is_empty, require_complete, scope_of
 from znoded.cli.znodes.source_directory import MOUNT_LINK, read_directory
 from znoded.common.acl_rule import Answer, unmasked
 from znoded.common.login_schemes import scheme_of
@@ -72,7 +71,7 @@ def _failure_status() -> Iterator[None]:
 )
 @click.option("--exclude", "globs", metavar="GLOB", multiple=True, help="Neither write nor delete these; repeatable.")
 @click.option("--tracked", is_flag=True, help="Take only the files that git tracks.")
-@click.option("--assume-complete", is_flag=True, help="Write and prune also where SOURCE looks incomplete.")
+@click.option("--assume-complete", is_flag=True, help="Take an incomplete SOURCE as it is, instead of refusing.")
 @click.option("--allow-empty", is_flag=True, help="Let --prune delete everything for an empty SOURCE.")
 @acl_option("For new znodes, in place of their parent's ACL; repeatable.")
 @answer_options
@@ -120,6 +119,8 @@ def apply(
     deleted = set(map(checked_path, unwanted))
     if not all(is_within(each, path) for each in deleted):
         raise click.UsageError(f"--delete takes paths in {path}")
+    if not (assume_complete or only):  # an undo's dump has only the znodes that were changed
+        require_complete(content, "the dump" if source == "-" else source, deleted)
     for each in content.entries:
         require_outside_system(connection, each, "write to")
     with connection.open(writes=not dry_run) as client, errors_for(path):
@@ -133,19 +134,17 @@ def apply(
             before = present.read(path)
             report_denied(present.live, denied := [each for each in before if not before[each].stat])
             listed, now, spared, extra = scope_of(content, before, exclusions, deleted, prune=prune)
+            _require_no_ephemeral(listed, now)
             chooser = AclChooser(present.live, present.roles, origin or Origin(path, ""), answer, "give --acl")
             wanted = _wanted_state(dict.fromkeys(parents) | listed, now, above, new_acl, present.rights, chooser)
             difference = compare(wanted, now, skip_denied=skip_denied)
             difference = replace(difference, left={**difference.left, **spared})
-            if prune and difference.deleted and not allow_empty and _is_empty(listed, path):
+            if prune and difference.deleted and not allow_empty and is_empty(listed, path):
                 count = counted(len(difference.deleted), "znode")
                 raise Refusal(f"{source} is empty, so --prune would delete {count}", "--allow-empty allows that")
-            if {UNCOMMITTED, UNKNOWN_HEAD} & set(spared.values()) and not allow_empty and _is_empty(listed, path):
-                raise Refusal(f"{source} is empty, and {UNKNOWN_HEAD}", "`git status` shows what is missing")
             if answer is not Answer.WIDEN:
                 _require_no_exposure(content, before, difference)
             warn_of_names("warning: these patterns of --exclude match no file and no znode", exclusions.unmatched)
-            _warn_of_gaps(content, path, prune)
             _warn_of_secrets(content, before, extra)
         if difference.is_move or any(entry and entry.next_sequence for entry in listed.values()):
             difference = with_near_counters(difference, max_sequence_steps, allow_sequence_reuse)
@@ -181,12 +180,10 @@ def _read_source(
 ) -> Source:
     """Read a directory or a `znoded dump` file as znodes under `root`. `tracked` takes only files that git tracks."""
     if source != "-" and os.path.isdir(source):
-        content = read_directory(source, root, exclusions, tracked_only=tracked, assume_complete=assume_complete)
-    elif tracked:
+        return read_directory(source, root, exclusions, tracked_only=tracked, assume_complete=assume_complete)
+    if tracked:
         raise Refusal(f"'{source}' is not a directory", "--tracked needs one in a git repository")
-    else:
-        content = _read_dump(source, root, exclusions, is_undo)
-    return content._replace(gaps={}) if assume_complete else content
+    return _read_dump(source, root, exclusions, is_undo)
 
 
 def _read_dump(source: str, root: str, exclusions: Exclusions, is_undo: bool) -> Source:
@@ -210,13 +207,12 @@ def _read_dump(source: str, root: str, exclusions: Exclusions, is_undo: bool) ->
     return Source(at_root(found), at_root(gaps), dump=dump)
 
 
-def _warn_of_gaps(content: Source, root: str, prune: bool) -> None:
-    for text in content.warnings:
-        warn(f"warning: {text}")
-    warn_of_names(
-        "warning: the source is incomplete, so these are not pruned or replaced without --assume-complete",
-        [f"{path} ({reason})" for path, reason in content.gaps.items() if prune or path != root],
-    )
+def _require_no_ephemeral(entries: Entries, now: State) -> None:
+    """Raise Refusal if a znode of the source exists as an ephemeral, which `apply` never changes."""
+    for path, znode in now.items():
+        if path in entries and znode.stat and znode.stat.ephemeral_owner:
+            reason = f"{path} is in the source, but its znode is ephemeral"
+            raise Refusal(reason, "end the session that owns it, or leave it out with --exclude")
 
 
 def _require_no_exposure(content: Source, before: State, difference: Difference) -> None:
@@ -263,11 +259,6 @@ def _undo_difference(
                 raise Refusal(reason, f"{NARROW} puts your identity in their place; {exact}")
             old[path] = znode._replace(acl=[*filterfalse(lacks_hash, znode.acl), *present.rights.own_entries()])
     return replace(undo_difference(only, root, old, now, present.rights, skip_denied=skip_denied), restores=True)
-
-
-def _is_empty(entries: Entries, root: str) -> bool:
-    """Return whether the input of `apply` has only directories and git's own files, such as .gitkeep, below `root`."""
-    return all(entry is None or path == root or f"/{GIT}" in entry.path for path, entry in entries.items())
 
 
 def _wanted_state(

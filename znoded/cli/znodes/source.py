@@ -6,13 +6,15 @@ from collections.abc import Collection, Iterator, Mapping, Sequence
 from typing import NamedTuple
 
 from znoded.cli.subtree.dump_format import Dump, Entry
-from znoded.cli.subtree.paths import parent_path, with_ancestors
+from znoded.cli.subtree.paths import is_within, parent_path, tree_order, with_ancestors
 from znoded.cli.subtree.plan import State, without_subtrees
+from znoded.cli.subtree.refusal import Refusal
 from znoded.cli.znodes.exclusions import Exclusions
 from znoded.common.acls import has_no_other_readers
 
 #: The source's znodes by path, parents first. None means that the znode must exist, with any value.
 Entries = dict[str, Entry | None]
+MAX_SHOWN_GAPS = 5
 
 
 class Source(NamedTuple):
@@ -25,7 +27,6 @@ class Source(NamedTuple):
     ignored: Sequence[str] = ()
     #: For each file that has links, all of its names.
     aliases: Sequence[Collection[str]] = ()
-    warnings: Sequence[str] = ()
     #: The dump that the entries are from.
     dump: Dump | None = None
 
@@ -43,13 +44,30 @@ class Scope(NamedTuple):
     extra: list[str]
 
 
+def require_complete(source: Source, name: str, deleted: Collection[str]) -> None:
+    """Raise Refusal if the source has a gap, other than in the subtrees that the user wants `deleted`."""
+    gaps = [path for path in source.gaps if not any(is_within(path, top) for top in deleted)]
+    if shown := sorted(gaps, key=lambda path: (path.count("/"), tree_order(path)))[:MAX_SHOWN_GAPS]:
+        parts = ", ".join(f"{path} ({source.gaps[path]})" for path in shown)
+        more = f" and {len(gaps) - len(shown)} more" if len(shown) < len(gaps) else ""
+        advice = (
+            "complete it, or leave a part out with --exclude; --assume-complete writes and prunes as if it were whole"
+        )
+        raise Refusal(f"{name} is incomplete: {parts}{more}", advice)
+
+
+def is_empty(entries: Entries, root: str) -> bool:
+    """Return whether there are only directories and git's own files, such as .gitkeep, below `root`."""
+    return all(entry is None or path == root or "/.git" in entry.path for path, entry in entries.items())
+
+
 def scope_of(source: Source, before: State, exclusions: Exclusions, deleted: Collection[str], *, prune: bool) -> Scope:
     """Decide which existing znodes (`before`) `apply` may change. `--exclude` beats `--delete`, which beats a file."""
     entries, staying = without_subtrees(source.entries, deleted), without_subtrees(before, deleted)
     excluded = {path for path in before if path not in entries and exclusions.covers_children(path)}
-    spared = {**source.gaps, **dict.fromkeys(source.ignored, "git ignores its file")}
-    unknown = staying.keys() - entries - without_subtrees(before, spared).keys()
-    kept = before.keys() & with_ancestors(excluded | unknown)
+    spared = dict.fromkeys(source.ignored, "git ignores its file")
+    ignored = staying.keys() - entries - without_subtrees(before, spared).keys()
+    kept = before.keys() & with_ancestors(excluded | ignored)
     parents = kept.intersection(map(parent_path, before))
     entries |= {path: None for path in before if path in parents and path not in entries}
     candidates = {path: znode for path, znode in before.items() if path in entries or path not in kept}

@@ -18,13 +18,20 @@ GIT = ".git"
 GITMODULES = ".gitmodules"
 NOT_CHECKED_OUT = "not checked out"
 UNCOMMITTED = "git's HEAD has it: check it out, or commit its deletion"
-UNKNOWN_HEAD = "git has not finished the checkout"
+CONFLICT = "a merge conflict: resolve it, and run `git add` or `git rm`"
+_UNKNOWN_HEAD = "git has not finished the checkout"
 #: A .git directory with none of these has neither files nor patterns.
 _REPOSITORY_NAMES = {"objects", "index", "info", "commondir"}
 _SUBMODULE_MODE, _LINK_MODE = "160000", "120000"
+_UNMERGED_TAG = "M"
 #: Git sets these variables in a hook. They point to the hook's repository, which may not be the source's.
 _LOCATION_VARIABLES = ("GIT_DIR", "GIT_WORK_TREE", "GIT_INDEX_FILE", "GIT_COMMON_DIR", "GIT_OBJECT_DIRECTORY")
+_ALTERNATES_VARIABLE = "GIT_ALTERNATE_OBJECT_DIRECTORIES"
+#: A hook inherits these from options such as `git --literal-pathspecs`. They change or forbid the paths that we pass.
+_PATHSPEC_VARIABLES = tuple(f"GIT_{kind}_PATHSPECS" for kind in ("LITERAL", "GLOB", "NOGLOB", "ICASE"))
+_HOOK_VARIABLES = {*_LOCATION_VARIABLES, _ALTERNATES_VARIABLE, *_PATHSPEC_VARIABLES}
 _LFS_POINTER = re.compile(rb"version https://git-lfs\.github\.com/spec/v1\r?\n(ext-.*\n)*oid sha256:\w+\s+size \d+\s*")
+_GIT_CRYPT_HEADER = b"\0GITCRYPT\0"
 _LISTED_FILE = re.compile(r"(?:(?:(\S) )?(\d{6}) (?:[a-z]+ )?(\w{40,})(?: \d)?\t)?([^\0]+)\0")
 _SUBMODULE_PATH = re.compile(r'^[ \t]*path[ \t]*=[ \t]*(?:"(.+)"|([^#;\r\n]+))', re.MULTILINE | re.IGNORECASE)
 _Names = defaultdict[str, dict[str, str]]
@@ -35,7 +42,8 @@ _Files = dict[str, tuple[str, ...]]
 class Checkout:
     """The git status of the files below the directory `top`, keyed by real path.
 
-    Raises Refusal if git cannot list the files of a work tree, or ignores `top`. Only `tracked_only` needs a work tree.
+    A `top` that git ignores as a whole is a plain directory. Raises Refusal if git cannot list the files of a work
+    tree. Only `tracked_only` needs a work tree.
     """
 
     def __init__(self, top: str, *, tracked_only: bool) -> None:
@@ -45,7 +53,7 @@ class Checkout:
         self._entries: _Files = {}
         #: Submodule -> the commit that its parent's HEAD has for it.
         self._submodule_commits: dict[str, str] = {}
-        #: Directory -> name -> why its znode is not pruned if the source lacks it: all of HEAD, and the submodules.
+        #: Directory -> name -> the reason for the gap if the source lacks it: all of HEAD, submodules and conflicts.
         self.expected: _Names = defaultdict(dict)
         #: The same for all that git tracks. Empty unless `tracked_only`.
         self.tracked: _Names = defaultdict(dict)
@@ -53,15 +61,16 @@ class Checkout:
         self.incomplete: dict[str, str] = {}
         #: The untracked files, directories and nested repositories that git ignores. Empty with `tracked_only`.
         self.ignored: set[str] = set()
-        self.warnings: list[str] = []
+        #: The files that git calls unmerged, whether or not they exist or have conflict markers.
+        self.unmerged: set[str] = set()
         for directory in top, *map(str, Path(top).parents):
             self.visit(directory)
             if _is_work_tree(directory):
-                if tracked_only and not self.tracked:
-                    self.warnings.append(f"git tracks no file in {top}")
-                if top in self.ignored:
-                    advice = "move it out of the checkout, or make it a repository of its own with `git init`"
-                    raise Refusal(f"git ignores {top}, and so all that it holds", advice)
+                if tracked_only and not self._entries:
+                    self.incomplete.setdefault(top, "git tracks no file in it: run `git add`, or leave out --tracked")
+                if top in self.ignored and not self._entries:
+                    self.ignored.clear()
+                    self.incomplete.pop(top, None)
                 return
         if tracked_only:
             raise Refusal(f"{top} is not in a git repository", "leave out --tracked")
@@ -72,8 +81,8 @@ class Checkout:
             return
         self._visited.add(directory)
         if _is_work_tree(directory):
-            git = _Git(directory, max(directory, self._top, key=len))
             try:
+                git = _Git(directory, max(directory, self._top, key=len))
                 tracked = git.files("ls-files", "--stage", "-t")
                 self._add_files(self._read_head(git), tracked)
                 if not self._tracked_only:
@@ -105,14 +114,16 @@ class Checkout:
         return file in self.ignored
 
     def placeholder(self, file: str, content: bytes) -> str | None:
-        """Return a description if the file holds conflict markers, a link's target or an LFS pointer, else None."""
-        tag, mode, blob = self._entries.get(file, ("", "", ""))
-        if tag == "M" and re.search(rb"(?m)^<{7}", content):
-            return "an unresolved merge conflict"
+        """Return why `content` only stands in for the file's real content, such as an LFS pointer, or else None."""
+        _, mode, blob = self._entries.get(file, ("", "", ""))
+        if file in self.unmerged:
+            return CONFLICT
+        if content.startswith(_GIT_CRYPT_HEADER):
+            return "encrypted: run `git-crypt unlock`"
         digest = hashlib.sha1 if len(blob) == 40 else hashlib.sha256
         if mode == _LINK_MODE and digest(b"blob %d\0%b" % (len(content), content)).hexdigest() == blob:
             return "a link that git checked out as a text file"
-        return "a Git LFS pointer that is not fetched" if _LFS_POINTER.fullmatch(content) else None
+        return "a Git LFS pointer: run `git lfs pull`" if _LFS_POINTER.fullmatch(content) else None
 
     def _read_head(self, git: _Git) -> _Files:
         """Return the files of HEAD. Mark the work tree as incomplete if HEAD does not tell which files it must have."""
@@ -120,10 +131,12 @@ class Checkout:
             head = git.head()
             committed = git.files("ls-tree", "-r", head) if head else {}
         except OSError:  # a partial clone lacks its trees, or the repository is damaged
-            self.incomplete[git.part] = UNKNOWN_HEAD
+            self.incomplete[git.part] = _UNKNOWN_HEAD
             return {}
-        if git.is_rebasing() if head else git.has_commits():
-            self.incomplete[git.part] = UNKNOWN_HEAD
+        if not head and git.has_commits():
+            self.incomplete[git.part] = _UNKNOWN_HEAD
+        elif git.is_rebasing():
+            self.incomplete[git.part] = "git has not finished a rebase"
         elif self._submodule_commits.get(git.root, head) != head:
             self.incomplete[git.part] = "a submodule that is not at its committed revision"
         return committed
@@ -136,7 +149,10 @@ class Checkout:
                 self._submodule_commits[file] = object_id
         for file in tracked if self._tracked_only else ():
             self._add(self.tracked, file, NOT_CHECKED_OUT)
-        for file, (_, mode, _) in (committed | tracked).items():
+        for file, (tag, mode, _) in (committed | tracked).items():
+            if tag == _UNMERGED_TAG:
+                self.unmerged.add(file)
+                self._add(self.expected, file, CONFLICT)
             if mode == _SUBMODULE_MODE:
                 self._add_submodule(file)
                 if self._tracked_only:  # otherwise the reader visits it, unless it is excluded
@@ -180,6 +196,13 @@ class _Git:
 
     def __init__(self, root: str, part: str) -> None:
         self.root, self.part, self._variables = root, part, _hook_variables(root)
+        self._directory = os.path.realpath(
+            os.path.join(root, self._output("rev-parse", "--git-dir").removesuffix("\n"))
+        )
+        # Before a commit, a hook gets a temporary index. The usual one still has the conflicts that `commit -a` ends.
+        index = os.path.realpath(os.environ.get("GIT_INDEX_FILE", ""))
+        if os.path.dirname(index) == self._directory and os.path.isfile(index):
+            self._variables["GIT_INDEX_FILE"] = index
 
     def head(self) -> str:
         """Return the commit that HEAD names, or "" if it names none."""
@@ -191,8 +214,10 @@ class _Git:
 
     def is_rebasing(self) -> bool:
         """Return whether a rebase is under way, so that HEAD lacks the commits that are not replayed yet."""
-        folder = os.path.join(self.root, self._output("rev-parse", "--git-dir").removesuffix("\n"))
-        return any(os.path.isdir(os.path.join(folder, name)) for name in ("rebase-merge", "rebase-apply"))
+        if not any(os.path.isdir(os.path.join(self._directory, name)) for name in ("rebase-merge", "rebase-apply")):
+            return False
+        # These directories also exist during `git am` and the hook post-rewrite, but then HEAD is a branch.
+        return not self._output("symbolic-ref", "--quiet", "HEAD", statuses=(0, 1))
 
     def files(self, *arguments: str) -> _Files:
         """Return the files that a git command lists with their modes and objects."""
@@ -227,7 +252,7 @@ class _Git:
         return os.fsdecode(done.stdout)
 
     def _run(self, *arguments: str, stdin: bytes = b"") -> subprocess.CompletedProcess[bytes]:
-        environment = {name: value for name, value in os.environ.items() if name not in _LOCATION_VARIABLES}
+        environment = {name: value for name, value in os.environ.items() if name not in _HOOK_VARIABLES}
         # Reading a directory must neither fetch what a partial clone lacks, nor run a program that .git/config names.
         environment |= self._variables | {"GIT_NO_LAZY_FETCH": "1", "GIT_ALLOW_PROTOCOL": "none", "LC_ALL": "C"}
         command = ["git", "-C", self.root, "-c", "core.fsmonitor=", *arguments]
@@ -253,6 +278,8 @@ def _is_work_tree(directory: str) -> bool:
 def _hook_variables(directory: str) -> dict[str, str]:
     """Return git's location variables if they make this directory a work tree, as in a bare repository's hook."""
     found = {name: os.path.realpath(os.environ[name]) for name in _LOCATION_VARIABLES if name in os.environ}
+    if _ALTERNATES_VARIABLE in os.environ:  # a list of directories
+        found[_ALTERNATES_VARIABLE] = os.environ[_ALTERNATES_VARIABLE]
     return found if "GIT_DIR" in found and found.get("GIT_WORK_TREE") == directory else {}
 
 

@@ -6,7 +6,6 @@ import os
 import re
 import stat
 from collections import defaultdict, deque
-from contextlib import suppress
 from pathlib import Path
 from typing import NamedTuple
 
@@ -16,8 +15,8 @@ from znoded.cli.subtree.limits import Expansion, require_depth, require_length
 from znoded.cli.subtree.paths import tree_order
 from znoded.cli.subtree.refusal import Refusal
 from znoded.cli.znodes.exclusions import Exclusions
-from znoded.cli.znodes.source import Source
-from znoded.cli.znodes.source_checkout import GIT, GITMODULES, NOT_CHECKED_OUT, UNCOMMITTED, Checkout
+from znoded.cli.znodes.source import Source, is_empty
+from znoded.cli.znodes.source_checkout import CONFLICT, GIT, GITMODULES, NOT_CHECKED_OUT, UNCOMMITTED, Checkout
 from znoded.cli.znodes.writing import MAX_VALUE_BYTES
 from znoded.tree.paths import check_name
 
@@ -46,14 +45,6 @@ def read_record(directory: str) -> Record | None:
 
 def record_bytes(record: Record) -> bytes:
     return "\n".join([_RECORD_HEADER, *sorted(map(" ".join, record)), ""]).encode()
-
-
-def _is_of_a_dump(file: Path) -> bool:
-    """Return whether a dump is writing this file, or was: it is the first record, or lies at or below a record."""
-    with suppress(OSError):  # the dump has renamed it meanwhile
-        if file.is_file() and not any(os.path.lexists(each / RECORD) for each in file.parents):
-            return _RECORD_HEADER.encode().startswith(file.read_bytes().partition(b"\n")[0])
-    return True
 
 
 def read_directory(
@@ -103,7 +94,7 @@ class _Reader:
         #: Symlink -> target when read, for the links that a volume update replaces.
         self._versions = {directory: self._top}
         self._links: set[str] = set()
-        #: File -> reason, for what git expects and the source lacks.
+        #: File -> reason, for what git expects and the source lacks, and for a dump's unfinished file.
         self._missing: dict[str, str] = {}
         #: (real path, what a dump's record marks it as)
         self._marks: set[tuple[str, str]] = set()
@@ -124,8 +115,8 @@ class _Reader:
                     self._add(visit, path, shown)
             except OSError as error:
                 if os.path.lexists(visit.file) or not self._checkout.is_tracked(visit.file):
-                    raise Refusal(f"cannot read {shown}: {error.strerror}") from error
-                self._gaps[path] = NOT_CHECKED_OUT
+                    raise Refusal(f"cannot read {shown}: {error.strerror}", "--exclude leaves it out") from error
+                self._gaps.setdefault(path, NOT_CHECKED_OUT)
             require_length(self._prefix, len(self._entries))
             if len(self._entries) > MAX_ZNODES or self._total_bytes > MAX_BYTES:
                 limits = f"{MAX_ZNODES} files or {MAX_BYTES} bytes"
@@ -134,9 +125,11 @@ class _Reader:
             if mark in _LEFT_OUT_BY and not self._exclusions.covers_children(path := self._path_of(file) or "/"):
                 self._gaps[path] = f"left out by dump {_LEFT_OUT_BY[mark]}"
         entries = {path: self._entries[path] for path in sorted(self._entries, key=tree_order)}
+        if self._ignored and is_empty(entries, root := self._prefix or "/"):
+            self._gaps.setdefault(root, "git ignores all its files, but not the directory itself")
         aliases = list(self._names_by_inode.values())
         gaps = dict(sorted(self._gaps.items()))
-        return Source(entries, gaps, sorted(self._ignored), aliases, self._checkout.warnings)
+        return Source(entries, gaps, sorted(self._ignored), aliases)
 
     def is_current(self) -> bool:
         """Return whether no Kubernetes volume was updated during the read, which would have repointed its symlink."""
@@ -146,8 +139,10 @@ class _Reader:
         if visit.file in self._checkout.ignored:  # this comes first: its name, kind or target may be a refused one
             self._ignored.append(path)
             return
+        if visit.file in self._checkout.unmerged:
+            self._gaps[path] = CONFLICT
         if visit.file in self._missing:
-            self._gaps[path] = self._missing[visit.file]
+            self._gaps.setdefault(path, self._missing[visit.file])
             return
         if visit.file not in self._resolved:
             self._resolved[visit.file] = self._resolve(visit.file, shown)
@@ -157,6 +152,7 @@ class _Reader:
         if (real != visit.file or not stat.S_ISDIR(status.st_mode)) and self._checkout.is_directory(visit.file):
             self._gaps[path] = UNCOMMITTED
         if real != visit.file and self._checkout.is_within_ignored(real):
+            self._gaps[path] = "a link to what git ignores"
             self._ignored.append(path)
         elif self._tracked_only and visit.path and not self._checkout.is_tracked(real):
             self._gaps[path] = "a link to what git does not track"
@@ -222,8 +218,8 @@ class _Reader:
         expected = self._checkout.expected[directory]
         self._missing |= {os.path.join(directory, name): expected[name] for name in expected.keys() - names}
         names.update(expected)
-        if PARTIAL in names and _is_of_a_dump(Path(directory, PARTIAL)):
-            names.remove(PARTIAL)
+        if PARTIAL in names:
+            self._missing[os.path.join(directory, PARTIAL)] = "a dump into this directory has not finished"
         files = {name: os.path.join(directory, name) for name in sorted(names - {GIT})}
         self._links.update(filter(os.path.islink, files.values()))
         files = self._volume_files(directory, files) if MOUNT_LINK in files else files
