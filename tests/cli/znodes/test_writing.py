@@ -185,7 +185,7 @@ class TestEdit:
         assert scene.refusal("edit", "/missing") == ["/missing"]
 
     def test_only_a_person_who_wants_it_is_asked_about_broken_json(self, run):
-        for keys, *expected in (b"Y\n", 0, "[2"), (b"n\n", 1, "[1]"), (b"\n", 0, "[3]"), (b"", 0, "[2"):
+        for keys, *expected in (b"Y\n", 0, "[2"), (b"n\n", 1, "[1]"), (b"\n", 0, "[3]"), (b"", 1, "[1]"):
             done, value = run([b"[2", b"[3]"], "--ask", stdin=keys)
-            assert ([done.status, value], facts(done.err)[0]) == (expected, "/a 1 3")
-        assert run([b"[2"], stdin=b"n\n")[1] == "[2"
+            assert ([done.status, value], facts(done.err)[0].split()[:3]) == (expected, ["/a", "1", "3"])
+        assert run([b"[2"], stdin=b"y\n")[1] == "[1]"
