@@ -58,7 +58,7 @@ def test_command_line(cell, tmp_path, monkeypatch):
     assert "\tgreen -> blue\n" in page.run("znoded revert", places)
     assert page.run("znoded load", places).startswith("6 created")
     sample = re.search(r"```json\n(.*?)```", (ROOT / "docs" / "reference/command-line.md").read_text(), re.S)[1]
-    assert znoded.json("load", "/sample", stdin=sample.encode())["created"] == 4
+    assert znoded.json("load", "/sample", stdin=sample.encode())["created"] == 6
     znoded.ok("create", "-p", "/solr/configs/products/solrconfig.xml", "<config/>")
     assert "nothing to do" in page.run("--directory", {"./products": tmp_path / "products"})
     assert "/app" in page.run("znoded du", places)
