@@ -9,7 +9,9 @@ MUTANTS = [
     Mutant("undo-overwrites-a-later-value", PLAN, "now.value != old.value and not", "False and not"),
     Mutant("undo-exposes-an-old-value", PLAN, "has_no_other_readers(now.acl, old.acl)", "True"),
     Mutant("undo-deletes-an-edited-znode", PLAN, "self._is_new(now) and self._has_written_value(now)", "True"),
-    Mutant("undo-overwrites-a-new-znode", PLAN, "elif _is_placeholder(now) or", "elif True or"),
+    Mutant(
+        "undo-overwrites-a-new-znode", PLAN, "elif (_is_placeholder(now) and", "elif True or (_is_placeholder(now) and"
+    ),
     Mutant(
         "undo-of-mv-refills-a-queue",
         PLAN,
