@@ -25,12 +25,7 @@ MUTANTS = [
     Mutant("dump-trusts-a-newer-znode", READ, "max(znode.stat.mzxid, znode.stat.pzxid) <= self._revision", "True"),
     Mutant("dump-trusts-a-newer-acl", READ, " and not stat.aversion", ""),
     Mutant("dump-trusts-a-newer-listing", READ, "self._is_proved &= pzxid <= self._revision", "pass"),
-    Mutant(
-        "dump-overlooks-a-vanished-znode",
-        READ,
-        "self._is_proved &= next(expected) == znode.path and znode.stat is not None",
-        "next(expected)",
-    ),
+    Mutant("dump-overlooks-a-vanished-znode", READ, "self._is_proved &= next(expected, None) is None", "pass"),
     Mutant("cp-copies-half-a-transaction", "cli/znodes/copying.py", "consistent=True", "consistent=False"),
     Mutant("load-leaves-a-counter-behind", "cli/subtree/change.py", "if not allows_reuse:", "if False:"),
     Mutant(
