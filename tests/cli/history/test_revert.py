@@ -146,10 +146,18 @@ def test_ephemerals_are_left_alone(znoded, client):
     client.delete("/a/taken", recursive=True)
     for path in "/a/taken", "/a/lock/holder":
         client.create(path, ephemeral=True, makepath=True)
-    expected = state(client)
     client.create("/a/lock/extra")
+    before = state(client)
+    assert "/a/taken is ephemeral" in znoded.fails("revert", "/a", "--to", then, "-y")
+    dump = b'{"format": "znoded-dump", "version": 1, "root": "/x", "znodes": [{"path": "/x", "value": "new"}]}'
+    assert "/a/taken is ephemeral" in znoded("load", "/a/taken", "--overwrite", stdin=dump).err
+    assert state(client) == before
+    client.delete("/a/taken")
     left = znoded.json("revert", "/a", "--to", then, "-y")["leave"]
-    assert ({each["path"] for each in left}, state(client)) == ({"/a/taken", "/a/lock"}, expected)
+    assert [each["path"] for each in left] == ["/a/lock"]
+    assert (client.get("/a/live")[0], client.get_children("/a/lock")) == (b"2", ["holder"])
+    assert client.exists("/a/taken/child")
+    assert not client.exists("/a/gone")
 
 
 def test_containers_and_ttl_znodes_come_back_as_such(server, znoded, client):

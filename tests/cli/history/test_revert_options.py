@@ -70,14 +70,17 @@ def test_the_report_has_the_options_and_an_undo_only_after_a_change(scene):
 def test_the_plan_and_the_outcome_have_their_counts(scene, kind):
     scene.fill("/a", 3)
     scene.run("find", "/a", "--delete")
-    scene.client.create("/a/000", ephemeral=True)
+    left = "/a/lock" if kind == "whole" else "/a/000"
+    if kind == "whole":  # it refuses a path that an ephemeral occupies
+        scene.client.create("/a/000")
+    scene.client.create("/a/lock/holder" if kind == "whole" else left, ephemeral=True, makepath=True)
     undo, then = scene.printed[0], scene.printed[0][3]
     command = {"whole": undo[:4], "deleted-only": [*undo[:4], "--deleted-only"], "undo": undo}[kind]
     dry, done, again = (scene.znoded.ok(*command, flag) for flag in ("-n", "-y", "-y"))
-    plan = ["/a/001", "/a/002", "/a/000", f"/a {then} 2 0 0 0 1"]
+    plan = ["/a/001", "/a/002", left, f"/a {then} 2 0 0 0 1"]
     outcome = {"whole": f"/a {then} 1", "deleted-only": f"/a 2 {then} 1", "undo": "/a 1"}[kind]
     assert (facts(dry), facts(done)) == (plan, [*plan, outcome])
-    assert facts(again) == ["/a/000", "/a" if kind == "undo" else f"/a {then}"]
+    assert facts(again) == [left, "/a" if kind == "undo" else f"/a {then}"]
     assert ("dry run" in dry, "dry run" in done, "znoded revert /a " in done) == (True, False, True)
 
 

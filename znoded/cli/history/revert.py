@@ -28,7 +28,7 @@ from znoded.cli.subtree.change import ALLOW_REUSE, Change, check_far_counters, r
 from znoded.cli.subtree.dump_format import temporary_dump
 from znoded.cli.subtree.footprint import Footprint, only_arguments, only_option
 from znoded.cli.subtree.history_limit import HistoryLimit, revert_bytes
-from znoded.cli.subtree.kinds import require_same_kinds
+from znoded.cli.subtree.kinds import require_no_ephemeral, require_same_kinds
 from znoded.cli.subtree.moment import FORMS, Moment, MomentType
 from znoded.cli.subtree.new_acls import FLAGS, AclChooser, Origin, answer_options
 from znoded.cli.subtree.parent_acl import CREATE_FIRST, surroundings
@@ -195,6 +195,8 @@ class _Revert:
         then, now = _states(old, deletions, present, path, skip_denied)
         if not options.deleted_only:
             difference = compare(then, now, skip_denied=skip_denied)
+            persistent = (each for each, znode in then.items() if znode.stat and not znode.stat.ephemeral_owner)
+            require_no_ephemeral(persistent, now)
             require_same_kinds({each: znode.kind for each, znode in difference.then.items()}, difference.now)
             return then, now, difference
         chosen = then

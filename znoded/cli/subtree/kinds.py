@@ -1,8 +1,8 @@
-"""Refuses writes by which a container or a TTL znode would change its kind. See `Znode.kind`."""
+"""Refuses writes by which a znode would get another kind than its source. See `Znode.kind`."""
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
 
 from kazoo.exceptions import UnimplementedError
 from kazoo.security import OPEN_ACL_UNSAFE
@@ -26,6 +26,14 @@ def require_same_kinds(wanted: Mapping[str, int | None], existing: Mapping[str, 
         if (old := existing.get(path)) and old.stat and old.kind != kind:
             reason = f"{path} is {kind_text(old.kind)}, and no write can make it {kind_text(kind)} like its source"
             raise Refusal(reason, "delete it first with `znoded rm`, or leave it out")
+
+
+def require_no_ephemeral(paths: Iterable[str], existing: Mapping[str, Znode]) -> None:
+    """Raise Refusal if one of `paths` exists as an ephemeral: a value written there would go with its session."""
+    for path in paths:
+        if (old := existing.get(path)) and old.stat and old.stat.ephemeral_owner:
+            reason = f"{path} is ephemeral, and cannot be overwritten"
+            raise Refusal(reason, "end the session that owns it, or leave the path out")
 
 
 def require_supported_kinds(tree: LiveTree, plan: Plan) -> None:

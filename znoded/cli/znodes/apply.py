@@ -21,6 +21,7 @@ from znoded.cli.subtree.acl_text import acl_option, lacks_hash, parse_arguments
 from znoded.cli.subtree.change import Change, sequence_options, with_near_counters
 from znoded.cli.subtree.dump_format import BadDump, Entry, read_dump
 from znoded.cli.subtree.footprint import Footprint, only_option
+from znoded.cli.subtree.kinds import require_no_ephemeral
 from znoded.cli.subtree.limits import require_length, require_target
 from znoded.cli.subtree.new_acls import NARROW, WIDEN, AclChooser, Origin, answer_options, as_compared
 from znoded.cli.subtree.paths import is_within, tree_order, with_ancestors
@@ -134,7 +135,7 @@ def apply(
             before = present.read(path)
             report_denied(present.live, denied := [each for each in before if not before[each].stat])
             listed, now, spared, extra = scope_of(content, before, exclusions, deleted, prune=prune)
-            _require_no_ephemeral(listed, now)
+            require_no_ephemeral(listed, now)
             chooser = AclChooser(present.live, present.roles, origin or Origin(path, ""), answer, "give --acl")
             wanted = _wanted_state(dict.fromkeys(parents) | listed, now, above, new_acl, present.rights, chooser)
             difference = compare(wanted, now, skip_denied=skip_denied)
@@ -205,14 +206,6 @@ def _read_dump(source: str, root: str, exclusions: Exclusions, is_undo: bool) ->
     if dump.is_partial:
         gaps[""] = "a partial dump"
     return Source(at_root(found), at_root(gaps), dump=dump)
-
-
-def _require_no_ephemeral(entries: Entries, now: State) -> None:
-    """Raise Refusal if a znode of the source exists as an ephemeral, which `apply` never changes."""
-    for path, znode in now.items():
-        if path in entries and znode.stat and znode.stat.ephemeral_owner:
-            reason = f"{path} is in the source, but its znode is ephemeral"
-            raise Refusal(reason, "end the session that owns it, or leave it out with --exclude")
 
 
 def _require_no_exposure(content: Source, before: State, difference: Difference) -> None:

@@ -12,6 +12,7 @@ from znoded.cli.connection.options import connection_options, path_argument
 from znoded.cli.connection.zk_client import Connection
 from znoded.cli.output import json_option, print_json, stacked, warn
 from znoded.cli.subtree.change import ALLOW_REUSE, Change, sequence_options, with_near_counters
+from znoded.cli.subtree.kinds import require_no_ephemeral
 from znoded.cli.subtree.limits import require_target
 from znoded.cli.subtree.new_acls import AclChooser, Origin, answer_options, as_compared
 from znoded.cli.subtree.parent_acl import CREATE_FIRST
@@ -187,9 +188,7 @@ def _copies(
     moved = (Znode(target + path[len(source) :], *each[1:]) for path, each in originals.items())
     copies = {each.path: each for each in moved if not stat_of(each).ephemeral_owner}
     replaced = {path: znode for path, znode in existing.items() if path in copies}
-    for path, znode in replaced.items():
-        if znode.stat and znode.stat.ephemeral_owner:
-            raise Refusal(f"{path} is ephemeral, and cannot be overwritten", "stop its client first")
+    require_no_ephemeral(copies, existing)
     return copies, replaced
 
 

@@ -23,7 +23,7 @@ from znoded.cli.subtree.acl_comparison import without_hashes
 from znoded.cli.subtree.acl_text import lacks_hash
 from znoded.cli.subtree.change import check_far_counters, sequence_options
 from znoded.cli.subtree.dump_format import BadDump, Entry, read_dump
-from znoded.cli.subtree.kinds import require_same_kinds, require_supported_kinds
+from znoded.cli.subtree.kinds import require_no_ephemeral, require_same_kinds, require_supported_kinds
 from znoded.cli.subtree.limits import require_target
 from znoded.cli.subtree.new_acls import FLAGS, AclChooser, Origin, answer_options
 from znoded.cli.subtree.parent_acl import CREATE_FIRST, surroundings
@@ -107,6 +107,7 @@ def load(
             advice = "nothing was loaded; use --overwrite or --skip-existing"
             raise click.ClickException(f"{printable(min(conflicts))} exists already: {advice}")
         kinds = {each.path: each.kind for each in entries if each.kind is not None and each.path in existing}
+        require_no_ephemeral(existing if overwrite else (), existing)
         if overwrite and kinds:
             require_same_kinds(kinds, Present(connection, client).with_kinds(kinds))
         counts = {
