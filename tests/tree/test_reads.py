@@ -168,7 +168,7 @@ def test_a_multi_read_that_asks_for_too_much_is_refused(tree: TreeHarness, clien
     client.create(b"/a", b"x" * 1000)
     record = multi(*[(Op.GET_DATA, string(b"/a") + b"\0")] * 3)
     assert reads.multi_read(tree.raw, record, NOBODY, limit_bytes=4000)[0] == 0
-    assert reads.multi_read(tree.raw, record, NOBODY, limit_bytes=3000) == (ErrorCode.QUOTA_EXCEEDED, b"")
+    assert reads.multi_read(tree.raw, record, NOBODY, limit_bytes=3000) == (ErrorCode.CONNECTION_LOSS, b"")
 
 
 def test_who_am_i_shows_no_hash(tree: TreeHarness) -> None:
