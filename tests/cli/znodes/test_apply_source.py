@@ -328,7 +328,13 @@ def test_an_ignored_source_is_plain_only_if_git_has_none_of_its_files(repository
     assert (source.gaps, "/made" in source.entries, source.ignored) == ({}, True, ["/nested/.env"])
 
 
-@pytest.mark.parametrize("patterns", [{".gitignore": b"out/*"}, {"out/.gitignore": b"*\n!.gitignore"}])
+@pytest.mark.parametrize("patterns", [{".gitignore": b"out/*"}, {"out/.gitignore": b"*"}])
+def test_an_untracked_directory_in_which_every_name_is_ignored_is_plain(repository, patterns):
+    source = read(write_files(repository, patterns | {"out/made": b"1"}) / "out")
+    assert (source.gaps, source.ignored, "/made" in source.entries) == ({}, [], True)
+
+
+@pytest.mark.parametrize("patterns", [{".gitignore": b".env"}, {"out/.gitignore": b"*\n!.gitignore"}])
 def test_a_directory_of_ignored_files_is_a_gap(repository, patterns):
     source = read(write_files(repository, patterns | {"out/.env": b"secret"}) / "out")
     assert (list(source.gaps), source.ignored) == (["/"], ["/.env"])

@@ -24,6 +24,8 @@ _UNKNOWN_HEAD = "git has not finished the checkout"
 _REPOSITORY_NAMES = {"objects", "index", "info", "commondir"}
 _SUBMODULE_MODE, _LINK_MODE = "160000", "120000"
 _UNMERGED_TAG = "M"
+#: A name that only a pattern for all names matches.
+_ANY_NAME = "any-name-0"
 #: Git sets these variables in a hook. They point to the hook's repository, which may not be the source's.
 _LOCATION_VARIABLES = ("GIT_DIR", "GIT_WORK_TREE", "GIT_INDEX_FILE", "GIT_COMMON_DIR", "GIT_OBJECT_DIRECTORY")
 _ALTERNATES_VARIABLE = "GIT_ALTERNATE_OBJECT_DIRECTORIES"
@@ -175,6 +177,10 @@ class Checkout:
             directories |= set(filter(os.path.isdir, git.paths(*ignored, "--directory")))
         # That list also has the directories that hold only ignored files, whose other znodes may be pruned.
         self.ignored |= git.matching_patterns(directories - self.ignored - {git.root})
+        # A pattern for every name, such as `build/*`, ignores a directory as a whole too.
+        is_untracked = git.part != git.root and not tracked and git.part not in self.ignored
+        if is_untracked and git.matching_patterns({os.path.join(git.part, _ANY_NAME)}):
+            self.ignored |= set() if git.paths("ls-files", "--others", "--exclude-standard") else {git.part}
 
     def _add_submodule(self, directory: str) -> None:
         self._add(self.expected, directory, NOT_CHECKED_OUT)

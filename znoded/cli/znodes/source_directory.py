@@ -126,7 +126,8 @@ class _Reader:
                 self._gaps[path] = f"left out by dump {_LEFT_OUT_BY[mark]}"
         entries = {path: self._entries[path] for path in sorted(self._entries, key=tree_order)}
         if self._ignored and is_empty(entries, root := self._prefix or "/"):
-            self._gaps.setdefault(root, "git ignores all its files, but not the directory itself")
+            way_on = "ignore the directory and track nothing in it, or apply a copy outside the checkout"
+            self._gaps.setdefault(root, f"git ignores all its files: {way_on}")
         aliases = list(self._names_by_inode.values())
         gaps = dict(sorted(self._gaps.items()))
         return Source(entries, gaps, sorted(self._ignored), aliases)
