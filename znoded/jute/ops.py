@@ -10,6 +10,11 @@ AUTH_XID = -4
 SET_WATCHES_XID = -8
 
 
+#: An extension of getACL. If this follows the request's path, the reply has a long between the ACL and the Stat: the
+#: TTL in ms, 0 for a container, or NO_KIND. ZooKeeper ignores it.
+KIND_REQUEST, NO_KIND = b"kind", -1
+
+
 class Op(IntEnum):
     """The operation code of a request: the second int of its header."""
 

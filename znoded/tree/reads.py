@@ -11,8 +11,8 @@ from typing import TYPE_CHECKING, TypeAlias
 
 from znoded.jute.errors import ErrorCode
 from znoded.jute.multi_header import MULTI_END, MULTI_HEADER
-from znoded.jute.ops import Op
-from znoded.jute.primitives import INT, JuteError, encode_int, encode_strings
+from znoded.jute.ops import NO_KIND, Op
+from znoded.jute.primitives import INT, JuteError, encode_int, encode_long, encode_strings
 from znoded.jute.records import ACL_VECTOR
 from znoded.tree.acl import ADMIN, OPEN_ACL, READ, SUPER, Identities, allowed, redacted, shown_id
 from znoded.tree.commands import encode_identities
@@ -69,8 +69,11 @@ def read(tree: Tree, op: int, path: bytes, identities: Identities, has_role: int
     return 0, tree.child_lists.encoded(path), b"" if op == GET_CHILDREN else node[_STAT]
 
 
-def get_acl(tree: Tree, path: bytes, identities: Identities) -> Reply:
-    """Answer a getACL with the ACL and the Stat. Password hashes are hidden from clients without ADMIN."""
+def get_acl(tree: Tree, path: bytes, identities: Identities, with_kind: bool = False) -> Reply:
+    """Answer a getACL with the ACL and the Stat. Password hashes are hidden from clients without ADMIN.
+
+    `with_kind` is for a request with `KIND_REQUEST`.
+    """
     if not tree.roles_let_read(path, identities):
         return ErrorCode.NO_AUTH, b""
     node = tree.nodes.get(path)
@@ -80,7 +83,8 @@ def get_acl(tree: Tree, path: bytes, identities: Identities) -> Reply:
     if not allowed(acl, READ | ADMIN, identities):
         return ErrorCode.NO_AUTH, b""
     shown = acl if tree.may_see_hashes(path, acl, identities) else redacted(acl)
-    return ErrorCode.OK, ACL_VECTOR.encode(shown) + stat_of(node)
+    kind = encode_long(tree.kinds.get(path, NO_KIND)) if with_kind else b""
+    return ErrorCode.OK, ACL_VECTOR.encode(shown) + kind + stat_of(node)
 
 
 def get_all_children_number(tree: Tree, path: bytes, identities: Identities) -> Reply:

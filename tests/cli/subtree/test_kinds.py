@@ -46,7 +46,7 @@ def test_a_dump_of_the_past_has_them(scene, source):
 
 @pytest.mark.parametrize("cause", ["compacted", "hidden"])
 def test_they_are_kept_also_if_the_history_cannot_be_used(scene, source, cause):
-    scene.put({"/a/plain": ("1", "ann")} if cause == "hidden" else {})
+    scene.put({"/a/box/permit": ("1", "ann")} if cause == "hidden" else {})
     if cause == "compacted":
         scene.server.refuse("/znode", 410, "compacted", containing="revision=")
     login = "--add-auth", ANN[1]
@@ -100,6 +100,14 @@ def test_files_cannot_keep_them(scene, source, tmp_path):
     assert (scene.refusal(*command), top.exists()) == (["/a/box"], False)
     assert scene.run(*command, "--exclude", "box").status == 0
     assert scene.run(*command, "--allow-loss").err == ["/a/box", "/a/box/permit 60000"]
+
+
+def test_apply_does_not_keep_recreating_the_parents_of_a_released_lock(scene):
+    used = {"container": True, "next_sequence": 5}
+    file = dump({"/locks": used, "/locks/a": used, "/locks/a/holder": {"ephemeral": True}, "/q": used, "/q/job": "1"})
+    scene.znoded.ok("apply", "/b", "-", stdin=file)
+    assert kinds(scene, "/b") == {"/q": 0}
+    scene.znoded.ok("apply", "/b", "-", "--dry-run", "--exit-code", stdin=file)
 
 
 def test_the_counter_of_an_empty_container_does_not_stop_a_load(scene):

@@ -16,7 +16,6 @@ from znoded.cli.subtree.past_tree import PastTree
 from znoded.cli.subtree.paths import SYSTEM, child_path, parent_path
 from znoded.cli.subtree.refusal import Refusal
 from znoded.cli.subtree.tree_reader import GET_ACL, LiveTree, TreeReader, Znode, stat_in
-from znoded.cli.subtree.walk import Walk
 from znoded.jute.stat import Stat
 
 T = TypeVar("T")
@@ -55,50 +54,11 @@ def shows_more(live: LiveTree, znodes: Iterable[Znode]) -> bool:
     return any(_is_whole(each) or (each.stat and not hidden[each.path].stat) for each in live.read(hidden, full=True))
 
 
-class TreeWithKinds(LiveTree):
-    """Reads through the client port, and adds the kinds that the admin listener shows. That needs no history."""
-
-    def __init__(self, live: LiveTree, admin: AdminClient | None) -> None:
-        super().__init__(live.connection, live.client)
-        self._admin: AdminClient | None = None
-        #: The kinds in the subtree that was read ahead, for the znodes created up to `_known_zxid`.
-        self._kinds: dict[str, int] = {}
-        self._known_zxid = -1
-        if admin:
-            with suppress(AdminError):
-                live.connection.require_same_cluster(live.client)
-                self._admin = admin
-
-    def read_ahead(self, root: str) -> None:
-        if self._admin:
-            self._known_zxid = self.sync()
-            self._ask(lambda latest: (znode for znode, _ in Walk(latest, root, system=False)))
-
-    def read(self, paths: Iterable[str], *, full: bool = False) -> Iterator[Znode]:
-        znodes = super().read(paths, full=full)
-        return map(self._with_kind, znodes) if self._admin or self._kinds else znodes
-
-    def _with_kind(self, znode: Znode) -> Znode:
-        if znode.stat and not znode.stat.ephemeral_owner and znode.stat.czxid > self._known_zxid:
-            self._kinds.pop(znode.path, None)
-            self._ask(lambda latest: latest.read([znode.path]))
-        return znode._replace(kind=self._kinds.get(znode.path))
-
-    def _ask(self, read: Callable[[PastTree], Iterable[Znode]]) -> None:
-        """Note the kinds of the znodes that `read` finds in the latest state. A listener that fails is left alone."""
-        try:
-            for znode in read(PastTree(self.connection, self._admin, None)) if self._admin else ():
-                if znode.kind is not None:
-                    self._kinds[znode.path] = znode.kind
-        except AdminError:
-            self._admin = None
-
-
-class _CheckedTree(TreeWithKinds):
+class _CheckedTree(LiveTree):
     """Reads through the client port, and remembers enough to find a change of a persistent znode meanwhile."""
 
-    def __init__(self, live: LiveTree, admin: AdminClient | None, is_ignored: Callable[[str], bool]) -> None:
-        super().__init__(live, admin)
+    def __init__(self, live: LiveTree, is_ignored: Callable[[str], bool]) -> None:
+        super().__init__(live.connection, live.client)
         self._live = live
         self._is_ignored = is_ignored
         self._revision = live.sync()
@@ -175,11 +135,7 @@ class _CheckedTree(TreeWithKinds):
 
 
 def read_unchanged(
-    live: LiveTree,
-    admin: AdminClient | None,
-    read: Callable[[TreeReader], T],
-    advice: str,
-    is_ignored: Callable[[str], bool] = lambda _: False,
+    live: LiveTree, read: Callable[[TreeReader], T], advice: str, is_ignored: Callable[[str], bool] = lambda _: False
 ) -> T:
     """Repeat `read` at the client port until no persistent znode changes meanwhile. Raises Refusal with `advice`.
 
@@ -187,7 +143,7 @@ def read_unchanged(
     """
     retrier = Retrier(count=MAX_READS - 1, first_s=0.2, max_s=1.0)
     while True:
-        result = read(tree := _CheckedTree(live, admin, is_ignored))
+        result = read(tree := _CheckedTree(live, is_ignored))
         if (changed := tree.find_change()) is None:
             return result
         if not retrier.pause():
@@ -205,12 +161,12 @@ def read_consistently(
     if not isinstance(tree, LiveTree):
         return read(tree)
     connection = tree.connection
-    if admin := connection.admin_if_found() if connection.is_znoded else None:
+    if connection.is_znoded and (admin := connection.admin_if_found()):
         with suppress(AdminError, _HiddenInHistory):
             connection.require_same_cluster(tree.client)
             return read(_History(tree, admin))
     if allows_inconsistent:
-        return read(TreeWithKinds(tree, admin))
+        return read(tree)
     history = "give --admin for a listener that keeps a history and knows this login, " if connection.is_znoded else ""
     advice = f"{history}stop the writers, or accept parts of transactions with {ALLOW_INCONSISTENT}"
-    return read_unchanged(tree, admin, read, advice, is_ignored)
+    return read_unchanged(tree, read, advice, is_ignored)

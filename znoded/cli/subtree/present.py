@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Iterable, Sequence
+from collections.abc import Sequence
 from contextlib import suppress
 
 import click
@@ -13,7 +13,7 @@ from znoded.cli.connection.zk_client import Connection
 from znoded.cli.output import warn
 from znoded.cli.progress import count_progress
 from znoded.cli.subtree.access_rights import Rights
-from znoded.cli.subtree.consistent_read import ALLOW_INCONSISTENT, TreeWithKinds, read_unchanged, shows_more
+from znoded.cli.subtree.consistent_read import ALLOW_INCONSISTENT, read_unchanged, shows_more
 from znoded.cli.subtree.past_tree import PastTree
 from znoded.cli.subtree.paths import SYSTEM, is_within, parent_path
 from znoded.cli.subtree.refusal import Refusal
@@ -63,7 +63,7 @@ def read_paths(tree: TreeReader, root: str, paths: Sequence[str]) -> dict[str, Z
 class Present:
     """Reads the current state of the znodes that a command is about to change.
 
-    If possible it reads the newest revision via the admin listener, which is consistent and shows containers and TTLs.
+    If possible it reads the newest revision via the admin listener, which is consistent.
     """
 
     def __init__(self, connection: Connection, client: KazooLike) -> None:
@@ -73,7 +73,6 @@ class Present:
         self.revision = self.live.sync()
         #: The admin listener that serves the history. None if there is none, or once a read from it has failed.
         self.history = connection.admin_if_found() if connection.is_znoded else None
-        self._admin = self.history
 
     def read(self, root: str, depth: int | None = None, *, consistent: bool = False) -> dict[str, Znode]:
         """Return a subtree; empty if it does not exist. If `consistent`, raise Refusal rather than mix two states."""
@@ -87,17 +86,8 @@ class Present:
             self.history = None
         if consistent and depth is None:
             advice = f"stop the writers, or copy it with `znoded dump {ALLOW_INCONSISTENT}` and `znoded load`"
-            return read_unchanged(self.live, self._admin, lambda tree: read_subtree(tree, root), advice)
-        return read_subtree(TreeWithKinds(self.live, self._admin) if consistent else self.live, root, depth)
-
-    def with_kinds(self, paths: Iterable[str]) -> dict[str, Znode]:
-        """Return the znodes at `paths` whose kinds the server tells, without values. The client port tells none."""
-        if self.history is not None:
-            with suppress(AdminError):
-                self.live.connection.require_same_cluster(self.live.client)
-                found = PastTree(self.live.connection, self.history, self.revision).read(paths)
-                return {each.path: each._replace(value=None) for each in found if each.stat}
-        return {}
+            return read_unchanged(self.live, lambda tree: read_subtree(tree, root), advice)
+        return read_subtree(self.live, root, depth)
 
 
 def missing_parents(live: LiveTree, path: str) -> tuple[list[str], Znode | None]:

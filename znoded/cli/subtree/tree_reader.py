@@ -22,7 +22,7 @@ from znoded.cli.output import session_text, warn
 from znoded.cli.subtree.paths import child_path
 from znoded.cli.suggestions import similar_name
 from znoded.common.kazoo_types import KazooLike
-from znoded.jute.ops import Op
+from znoded.jute.ops import KIND_REQUEST, NO_KIND, Op
 from znoded.jute.primitives import INT, NULL, Reader, encode_ustring
 from znoded.jute.stat import STAT, Stat, make_stat
 
@@ -41,7 +41,8 @@ _STAT_AT = -STAT.size
 class Znode(NamedTuple):
     """A znode as the CLI reads it. `stat` is None if reading is denied; `value` and `acl` are set only on request.
 
-    `kind` is 0 for a container, the TTL in ms for a TTL znode, else None. The client port does not reveal it.
+    `kind` is 0 for a container, the TTL in ms for a TTL znode, else None. It is read with the ACL, and
+    ZooKeeper and 0.10 do not reveal it.
     """
 
     path: str
@@ -95,6 +96,8 @@ class LiveTree(TreeReader):
         self.connection = connection
         self.client = client
         self._window = ReadWindow()
+        #: Whether the server has shown that it tells the kinds of znodes.
+        self.tells_kinds = False
 
     @property
     def batch_size(self) -> int:
@@ -113,7 +116,7 @@ class LiveTree(TreeReader):
         replies, path = self._replies(reads), ""
         try:
             for path, ops in reads:
-                value, acl, stat, first_error = None, _NO_ACL, None, 0
+                value, acl, kind, stat, first_error = None, _NO_ACL, None, None, 0
                 for op in ops:
                     error, record = next(replies)
                     if error or first_error:
@@ -123,10 +126,10 @@ class LiveTree(TreeReader):
                     if op == GET_DATA and not record.startswith(NULL):
                         value = record[4:_STAT_AT]
                     elif op == GET_ACL:
-                        acl = _decode_acl(record[:_STAT_AT])
+                        acl, kind, self.tells_kinds = _decode_acl(record[:_STAT_AT])
                         self._note_reply(op, record)
                 if not first_error:
-                    yield Znode(path, stat, value, acl)
+                    yield Znode(path, stat, value, acl, kind)
                 elif isinstance(_refusal(first_error), NoAuthError):
                     yield Znode(path, None)
         except (*CONNECTION_LOST, KazooTimeoutError):
@@ -155,9 +158,9 @@ class LiveTree(TreeReader):
         """Show a subclass an ACL or a listing, which is empty if refused. Its Stat may be newer than the znode's."""
 
     def _replies(self, reads: Iterable[tuple[str, Sequence[int]]]) -> Iterator[Reply]:
-        server_path = self.connection.server_path
+        server_path, after_acl_path = self.connection.server_path, KIND_REQUEST if self.connection.is_znoded else b""
         requests = (
-            (op, encode_ustring(server_path(path).encode()) + (b"" if op == GET_ACL else _NO_WATCH))
+            (op, encode_ustring(server_path(path).encode()) + (after_acl_path if op == GET_ACL else _NO_WATCH))
             for path, ops in reads
             for op in ops
         )
@@ -201,13 +204,18 @@ def _refusal(code: int) -> NoNodeError | NoAuthError:
 
 
 @lru_cache(256)
-def _decode_acl(encoded: bytes) -> Sequence[Any]:
-    """Decode an ACL as Kazoo does. The znodes of a subtree share a few, and so share the lists."""
+def _decode_acl(encoded: bytes) -> tuple[Sequence[Any], int | None, bool]:
+    """Decode a getACL reply without its Stat: the ACL as Kazoo does, the znode's kind, and whether the kind is told.
+
+    The znodes of a subtree share a few ACLs, and so share the lists.
+    """
     entries, at = [], INT.size
     for _ in range(INT.unpack_from(encoded)[0]):
         entry, at = read_acl(encoded, at)
         entries.append(entry)
-    return entries
+    is_told = at < len(encoded)
+    kind = Reader(encoded, at).long() if is_told else NO_KIND
+    return entries, None if kind == NO_KIND else kind, is_told
 
 
 def stat_fields(stat: Stat) -> dict[str, object]:

@@ -163,7 +163,6 @@ def _save(present: Present, difference: Difference, footprint: Footprint) -> tup
     old = {each.path: each for each in others if each.stat}
     old |= {path: znode for path, znode in difference.now.items() if path in paths}
     gone = _deleted_or_emptied(difference, old)
-    old |= {path: old[path]._replace(kind=each.kind) for path, each in present.with_kinds(gone - paths).items()}
     if footprint.moved:  # `mv` clears the kinds of the originals
         copies = {path: difference.then[footprint.moved_to(path)] for path in difference.deleted}
         old |= {path: old[path]._replace(kind=copy.kind) for path, copy in copies.items()}

@@ -29,7 +29,6 @@ from znoded.cli.subtree.new_acls import FLAGS, AclChooser, Origin, answer_option
 from znoded.cli.subtree.parent_acl import CREATE_FIRST, surroundings
 from znoded.cli.subtree.paths import SYSTEM, parent_path, tree_order, with_ancestors
 from znoded.cli.subtree.plan import AUTH_ADVICE, State, require_perms, stat_of
-from znoded.cli.subtree.present import Present
 from znoded.cli.subtree.refusal import Refusal
 from znoded.cli.subtree.tenant_roles import TenantRoles, require_policies_kept
 from znoded.cli.subtree.tree_reader import LiveTree, Znode
@@ -108,8 +107,8 @@ def load(
             raise click.ClickException(f"{printable(min(conflicts))} exists already: {advice}")
         kinds = {each.path: each.kind for each in entries if each.kind is not None and each.path in existing}
         require_no_ephemeral(existing if overwrite else (), existing)
-        if overwrite and kinds:
-            require_same_kinds(kinds, Present(connection, client).with_kinds(kinds))
+        if overwrite and tree.tells_kinds:
+            require_same_kinds(kinds, existing)
         counts = {
             "created": len(entries) - len(existing),
             "overwritten": len(existing) if overwrite else 0,

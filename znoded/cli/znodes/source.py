@@ -11,6 +11,7 @@ from znoded.cli.subtree.plan import State, without_subtrees
 from znoded.cli.subtree.refusal import Refusal
 from znoded.cli.znodes.exclusions import Exclusions
 from znoded.common.acls import has_no_other_readers
+from znoded.tree.create import CONTAINER
 
 #: The source's znodes by path, parents first. None means that the znode must exist, with any value.
 Entries = dict[str, Entry | None]
@@ -61,9 +62,21 @@ def is_empty(entries: Entries, root: str) -> bool:
     return all(entry is None or path == root or "/.git" in entry.path for path, entry in entries.items())
 
 
+def _without_used_containers(entries: Entries, before: State) -> Entries:
+    """Leave out the missing containers that the server would remove again, such as a lock's parent after its holder."""
+    kept, parents = Entries(), set[str]()
+    for path, entry in reversed(entries.items()):
+        is_used = entry and entry.kind == CONTAINER and entry.next_sequence and not entry.value
+        if not is_used or path in parents or path in before:
+            kept[path] = entry
+            parents.add(parent_path(path))
+    return dict(reversed(kept.items()))
+
+
 def scope_of(source: Source, before: State, exclusions: Exclusions, deleted: Collection[str], *, prune: bool) -> Scope:
     """Decide which existing znodes (`before`) `apply` may change. `--exclude` beats `--delete`, which beats a file."""
     entries, staying = without_subtrees(source.entries, deleted), without_subtrees(before, deleted)
+    entries = _without_used_containers(entries, before)
     excluded = {path for path in before if path not in entries and exclusions.covers_children(path)}
     spared = dict.fromkeys(source.ignored, "git ignores its file")
     ignored = staying.keys() - entries - without_subtrees(before, spared).keys()

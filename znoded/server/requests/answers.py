@@ -11,7 +11,7 @@ from typing import TypeAlias
 
 from znoded.jute.errors import ErrorCode
 from znoded.jute.op_traits import Trait, ops_with
-from znoded.jute.ops import AddWatchMode, Op
+from znoded.jute.ops import KIND_REQUEST, AddWatchMode, Op
 from znoded.jute.primitives import INT, JuteError, Reader, encode_int, encode_ustring, readable
 from znoded.jute.records import (
     AddWatchRequest,
@@ -94,7 +94,9 @@ class Answers:
         return read(self._tree, op, path, connection.identities)
 
     def _get_acl(self, connection: ClientConnection, record: bytes) -> Reply:
-        return reads.get_acl(self._tree, _require_path(_path(record)) or ROOT, connection.identities)
+        path = _require_path(_path(record))
+        with_kind = record[INT.size + len(path) :] == KIND_REQUEST
+        return reads.get_acl(self._tree, path or ROOT, connection.identities, with_kind)
 
     def _get_all_children_number(self, connection: ClientConnection, record: bytes) -> Reply:
         return reads.get_all_children_number(self._tree, _require_path(_path(record)), connection.identities)
