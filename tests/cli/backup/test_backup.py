@@ -237,9 +237,9 @@ def test_an_unused_directory_takes_a_restore(archive: Path, tmp_path: Path) -> N
     assert b"/large-0" in read_stopped(str(tmp_path)).nodes
 
 
-def test_a_restore_directly_below_a_data_directory_is_refused(archive: Path, tmp_path: Path, capsys: Captured) -> None:
+def test_a_restore_directly_below_a_data_directory_warns(archive: Path, tmp_path: Path, capsys: Captured) -> None:
     assert restore(archive, tmp_path / "first") == 0
-    assert (restore(archive, tmp_path / "first/data"), (tmp_path / "first/data").exists()) == (1, False)
+    assert restore(archive, tmp_path / "first/data") == 0
     assert f"{tmp_path / 'first'} is a data directory" in capsys.readouterr().err
     assert restore(archive, tmp_path / "sibling") == 0
     assert "warning" not in capsys.readouterr().err

@@ -166,9 +166,8 @@ def test_only_a_server_that_took_a_write_hides_zookeepers_data(tmp_path, is_writ
             assert_serves(server.address, truth)
 
 
-def test_beside_a_data_directory_an_import_is_refused(tmp_path, capsys):
+def test_beside_a_data_directory_an_import_warns(tmp_path, capsys):
     data, _, _ = files.unpack("3.9.5-plain", tmp_path / "old")
     assert main(["import", str(data), "--data-dir", str(tmp_path / "new")]) == 0
-    assert main(["import", str(data), "--data-dir", str(tmp_path / "new/data")]) == 1
-    assert not (tmp_path / "new/data").exists()
+    assert main(["import", str(data), "--data-dir", str(tmp_path / "new/data")]) == 0
     assert "new is a data directory" in capsys.readouterr().err

@@ -17,7 +17,7 @@ from znoded.cli.backup.file_sets import file_sets, is_server_directory
 from znoded.cli.backup.replacement import Replacement, check_owner, when_unlocked
 from znoded.cli.backup.source import BackupSource, is_data_directory, open_archive, source_options
 from znoded.cli.backup.usable_data import accept_loss_option, copy_usable, print_lines, tree_report
-from znoded.cli.output import print_json, printable
+from znoded.cli.output import print_json, printable, warn
 from znoded.cli.signals import interrupted_by_sigterm
 from znoded.common.feature_level import UpgradeNeeded
 from znoded.common.units import counted
@@ -100,7 +100,7 @@ def restore(
 @contextmanager
 def _target(data_dir: str, member: int | None, replaces: bool) -> Iterator[str]:
     """Yield the directory to restore into. With `replaces`, it replaces a server's files if the block succeeds."""
-    refuse_neighbours(data_dir)
+    warn_of_neighbours(data_dir)
     erase_if_unused(data_dir, OfflineTree())
     if not is_server_directory(data_dir):
         yield data_dir
@@ -122,13 +122,10 @@ def _target(data_dir: str, member: int | None, replaces: bool) -> Iterator[str]:
             click.echo(f"The old files are kept in {place}.")
 
 
-def refuse_neighbours(data_dir: str) -> None:
-    """Raise DirectoryError if a new data directory's parent or child is one too: the server may use that instead."""
-    if not is_server_directory(data_dir) and (found := neighbours(data_dir)):
-        raise DirectoryError(
-            f"{found[0]} is a data directory, and a server that has it as its data_dir would not use {data_dir}; "
-            "name that one with --data-dir, or a directory elsewhere"
-        )
+def warn_of_neighbours(data_dir: str) -> None:
+    """Warn if the parent or a child of `data_dir` is a data directory too: the server may use that one instead."""
+    for path in neighbours(data_dir):
+        warn(f"warning: {path} is a data directory too; a server whose data_dir is that will not use {data_dir}")
 
 
 def _from_archive(source: BackupSource, data_dir: str, member: int | None) -> str:

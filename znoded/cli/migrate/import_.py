@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import click
 
-from znoded.cli.backup.restore import refuse_neighbours
+from znoded.cli.backup.restore import warn_of_neighbours
 from znoded.cli.progress import byte_progress
 from znoded.cli.signals import interrupted_by_sigterm
 from znoded.config import Config, ConfigError, load_toml, parse
@@ -69,7 +69,7 @@ def _check_target(data_dir: str, *sources: str | None) -> None:
     for source in filter(None, sources):
         if is_within(data_dir, source):
             raise MigrationError(f"{data_dir} is inside ZooKeeper's directory {source}; name another --data-dir")
-    refuse_neighbours(data_dir)
+    warn_of_neighbours(data_dir)
     if not is_unused_at(data_dir, OfflineTree()):
         check_unused(data_dir)
 
