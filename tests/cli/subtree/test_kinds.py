@@ -67,7 +67,10 @@ def test_a_target_without_that_kind_is_refused(scene, source, memory_network, co
     assert scene.refusal(*command, stdin=source) == ["/b/box"]
 
 
-def test_a_znode_of_another_kind_is_not_overwritten(scene, source):
+@pytest.mark.parametrize("has_history", [True, False])
+def test_a_znode_of_another_kind_is_not_overwritten(scene, source, has_history):
+    if not has_history:
+        scene.server.refuse("/znode", 410, "compacted", containing="revision=")
     scene.put({"/b/box/permit": "for good"})
     for command in ("load", "/b", "--overwrite"), ("apply", "/b", "-"), ("cp", "-r", "/a", "/b", "--overwrite"):
         assert scene.refusal(*command, stdin=source) == ["/b/box"]

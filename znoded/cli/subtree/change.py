@@ -73,7 +73,7 @@ class Change:
     ) -> None:
         """`in_steps` is for `revert`, which takes several transactions even if one would do."""
         live, rights = present.live, present.rights
-        if present.history and not difference.restores:  # the client port shows no kinds
+        if (present.history or present.live.tells_kinds) and not difference.restores:
             require_same_kinds({path: each.kind for path, each in difference.then.items()}, difference.now)
         plan = partial(plan_writes, difference, rights, root, above)
         writer = Writer(live, plan())
