@@ -29,9 +29,11 @@ PRIVATE_NAMES = {
     "kazoo.protocol.connection": {
         "_CONNECTION_DROP",
         "_SESSION_EXPIRED",
+        "_connect",
         "_connect_attempt",
         "_connection_routine",
         "_expand_client_hosts",
+        "_read_response",
         "_read_sock",
         "_socket",
         "_write_sock",

@@ -19,6 +19,7 @@ from znoded.common.forks import Origin
 from znoded.common.kazoo_types import AsyncResult, KazooLike
 from znoded.recipes.clock import Event
 from znoded.recipes.inherited import is_inherited, note_use, refuse
+from znoded.recipes.refusals import Refusals
 from znoded.recipes.retry import Retry
 
 CONNECT_TIMEOUT_S = 15.0
@@ -141,21 +142,31 @@ class Connection:
         else:
             self.client = client
         self.is_own = self.client is not client
+        self._refusals = per_client(self.client, Refusals)
         if self.is_own:
+            self._refusals.keeps_trying = True
             space_reconnects(self.client)
             self.client.start_async()
         note_use(self.client)
         self._closing = self.client.handler.lock_object()
         self._is_closed = self.client.handler.event_object()
 
+    @property
+    def refusal(self) -> Exception | None:
+        """Why the cluster does not serve the client, if waiting cannot cure it: its login, or its TLS handshake."""
+        return self._refusals.error(hosts_of(self.client))
+
     def wait(self, check: Callable[[], None] = lambda: None) -> None:
-        """Wait for the client to connect, if this object opened it, or raise ConnectionError. `check` may raise too."""
+        """Wait for the client to connect, if this object opened it. Raises `refusal`, ConnectionError or as `check`."""
         deadline_s = time.monotonic() + CONNECT_TIMEOUT_S
         while self.is_own and not self.client.connected:
+            if refusal := self.refusal:
+                raise refusal
             check()
             time.sleep(_POLL_S)
             if time.monotonic() >= deadline_s:
-                raise ConnectionError(f"cannot connect to {hosts_of(self.client)} within {CONNECT_TIMEOUT_S:g} s")
+                message = f"cannot connect to {hosts_of(self.client)} within {CONNECT_TIMEOUT_S:g} s"
+                raise ConnectionError(": ".join(filter(None, (message, self._refusals.last_failure))))
 
     def close(self, waits: bool = True) -> None:
         """Close a client that this object opened, once its lock znodes are deleted. Without `waits`, do not block."""
@@ -182,6 +193,10 @@ def connected(client: KazooLike | str) -> Iterator[KazooLike]:
     try:
         connection.wait()
         yield connection.client
+    except KazooException as error:
+        if refusal := connection.refusal:
+            raise refusal from error
+        raise
     finally:
         connection.close()
 

@@ -23,9 +23,9 @@ from znoded.cli.connection.credentials import NEGOTIATE
 from znoded.cli.connection.defaults import DEFAULT_URL, TIMEOUT_S
 from znoded.cli.connection.diagnosis import DIAGNOSIS_TIMEOUT_S
 from znoded.cli.connection.servers import Server, parse_server
-from znoded.cli.connection.tls_causes import refused_certificate
 from znoded.cli.connection.tls_settings import TlsSettings
 from znoded.common.addresses import Address
+from znoded.common.tls_causes import refused_certificate
 
 T = TypeVar("T")
 

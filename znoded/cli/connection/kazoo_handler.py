@@ -19,13 +19,13 @@ from kazoo.handlers.threading import AsyncResult, KazooTimeoutError, SequentialT
 from kazoo.retry import KazooRetry
 
 from znoded.cli.connection.servers import Dial
-from znoded.cli.connection.tls_causes import refused_certificate
 from znoded.cli.output import printable
 from znoded.cli.retries import Retrier
 from znoded.cli.signals import SIGNAL_CHECK_S
 from znoded.common.addresses import Address
 from znoded.common.dialer import Dialer, doubled
 from znoded.common.kazoo_types import KazooLike
+from znoded.common.tls_causes import refused_certificate
 
 #: The initial timeout of a TCP connect to an address, and of a handshake. It doubles with each timeout.
 FIRST_CONNECT_TIMEOUT_S = 1.0
