@@ -101,7 +101,7 @@ zones:
 oldest: $(BIN)/python ## test the wheel with the oldest supported version of each library
 	$(PYTHON) -m venv --clear $(VENV)-oldest
 	$(BIN)/python -m tests.lower_bounds > $(VENV)-oldest/bounds.txt
-	$(VENV)-oldest/bin/pip install --quiet --constraint $(VENV)-oldest/bounds.txt '.[backup,client,recipes,sasl]' greenlet hypothesis psutil pytest-timeout pytest-twisted pytest-xdist
+	$(VENV)-oldest/bin/pip install --quiet --constraint $(VENV)-oldest/bounds.txt '.[backup,sasl]' greenlet hypothesis psutil pytest-timeout pytest-twisted pytest-xdist
 	diff --recursive conf $(VENV)-oldest/share/znoded/conf
 	$(VENV)-oldest/bin/python -m pytest $(PARALLEL) -W ignore::DeprecationWarning $(AT_OLDEST)
 

@@ -1,6 +1,5 @@
 """What needs a library of an extra says which extra to install."""
 
-import importlib
 import sys
 
 import click
@@ -12,8 +11,6 @@ from znoded.member.backup.store import BackupError
 
 #: The extra, the library that is missing, our modules that have imported it already, and a use.
 USES = [
-    ("client", "h11", "znoded.client", lambda: importlib.import_module("znoded.client.asyncio_io")),
-    ("recipes", "kazoo", "znoded.recipes", lambda: importlib.import_module("znoded.recipes")),
     ("backup", "boto3", "znoded.member.backup.s3", lambda: open_store("s3://bucket", "http://127.0.0.1:1")),
     ("sasl", "puresasl", "puresasl", Connection("127.0.0.1:1", "sasl:user:password").check),
     ("kerberos", "kerberos", "kerberos", lambda: Connection("127.0.0.1:1", "kerberos").open().__enter__()),

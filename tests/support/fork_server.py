@@ -32,10 +32,10 @@ PRELOADED = (
     "znoded.net.reactor.lean",
     "znoded.proxy_service",
     "znoded.service",
-    "znoded.testing.launcher",
+    "znoded.testing.disconnects",
 )
 #: How the commands of `znoded.testing` and of `ServerProcess` begin.
-PROGRAMS = (module_command("znoded.testing.launcher"), [sys.executable, "-c", TWISTD])
+PROGRAMS = (module_command("znoded.command"), [sys.executable, "-c", TWISTD])
 MAX_REQUEST_BYTES = 1 << 20
 PR_SET_CHILD_SUBREAPER = 36
 

@@ -7,10 +7,7 @@ import json
 from collections.abc import Iterator
 from typing import Any
 
-try:
-    import h11
-except ModuleNotFoundError as error:
-    raise ModuleNotFoundError("znoded.client needs h11: pip install 'znoded[client]'", name="h11") from error
+import h11
 
 MAX_HEADER_BYTES = 64 * 1024
 

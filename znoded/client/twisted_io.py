@@ -5,6 +5,12 @@ from __future__ import annotations
 from collections.abc import Callable, Coroutine
 from typing import Any, TypeVar
 
+try:
+    import twisted.internet  # noqa: F401
+except ModuleNotFoundError as error:
+    _MESSAGE = "znoded.client.twisted_io needs Twisted: pip install 'Twisted[tls]', or use znoded.client.asyncio_io"
+    raise ModuleNotFoundError(_MESSAGE, name="twisted") from error
+
 from twisted.internet.defer import CancelledError, Deferred
 from twisted.internet.defer import TimeoutError as DeferredTimeout
 from twisted.internet.endpoints import HostnameEndpoint, connectProtocol, wrapClientTLS

@@ -8,11 +8,6 @@ Their requests go through dispatcher.py. cached_config.py reads with subtree.py.
 and an election's observers read again when follower.py says so. Every retry takes its pause from retry.py.
 """
 
-try:
-    import kazoo  # noqa: F401
-except ModuleNotFoundError as error:
-    raise ModuleNotFoundError("znoded.recipes needs kazoo: pip install 'znoded[recipes]'", name="kazoo") from error
-
 from znoded.common.config_cache import ConfigUnavailable
 from znoded.common.forks import ForkError
 from znoded.common.instances import Instance

@@ -1,8 +1,9 @@
 """Real znoded servers for tests: see docs/develop/testing.md.
 
-`Server` (server.py) and each member of a `Cluster` (cluster.py) run as a subprocess, controlled by process.py. Members
-reach each other through relays (relays.py, network.py), so that a test can partition them. reaper.py cleans up at exit.
-plugin.py has the pytest fixtures, and kazoo_harness.py replaces Kazoo's harness. Begin with server.py.
+`Server` (server.py) and each member of a `Cluster` (cluster.py) run as a subprocess, controlled by process.py, of the
+`znoded` that program.py finds. Members reach each other through relays (relays.py, network.py), so that a test can
+partition them. reaper.py cleans up at exit. plugin.py has the pytest fixtures, and kazoo_harness.py replaces Kazoo's
+harness. Begin with server.py.
 
 Every pytest run imports this package for its plugin, so each name is imported only when it is used.
 """

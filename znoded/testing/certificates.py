@@ -6,7 +6,11 @@ import ipaddress
 from dataclasses import dataclass
 from pathlib import Path
 
-from cryptography import x509
+try:
+    from cryptography import x509
+except ModuleNotFoundError as error:
+    _MESSAGE = "KazooTestCase and KazooTestHarness make TLS certificates: pip install cryptography"
+    raise ModuleNotFoundError(_MESSAGE, name="cryptography") from error
 
 from znoded.common.certificates import CA_CONSTRAINTS, END_CONSTRAINTS, certificate_pem, issue, key_pem
 

@@ -14,7 +14,7 @@ _PACKAGE_PARENT = str(Path(__file__).resolve().parents[2])
 
 def module_command(module: str) -> list[str]:
     """Return a command line that runs `module.main()`, even if znoded is only on the caller's `sys.path`."""
-    program = f"import sys; sys.path.append({_PACKAGE_PARENT!r}); from {module} import main; main()"
+    program = f"import sys; sys.path.append({_PACKAGE_PARENT!r}); from {module} import main; sys.exit(main())"
     return [sys.executable, "-P", "-c", program]
 
 

@@ -21,7 +21,7 @@ def znoded_server(request: pytest.FixtureRequest) -> Iterator[Server]:
     """A new standalone znoded server, ready for ZooKeeper clients at `.hosts` and for HTTP ones at `.api_hosts`."""
     from znoded.testing import Server
 
-    _check_platform(request)
+    _check_server_can_run(request)
     options = _options(request)
     options.pop("members", None)
     with Server(**options) as server:
@@ -34,18 +34,20 @@ def znoded_cluster(request: pytest.FixtureRequest) -> Iterator[Cluster]:
     """A new znoded cluster of three, ready for ZooKeeper clients at `.hosts` and for HTTP ones at `.api_hosts`."""
     from znoded.testing import Cluster
 
-    _check_platform(request)
+    _check_server_can_run(request)
     with Cluster(**_options(request)) as cluster:
         yield cluster
         _report_logs(request, cluster.members)
 
 
-def _check_platform(request: pytest.FixtureRequest) -> None:
+def _check_server_can_run(request: pytest.FixtureRequest) -> None:
     from znoded.common.platforms import UnsupportedPlatform, require_posix
+    from znoded.testing.program import NoServerProgram, server_command
 
     try:
         require_posix(f"the fixture {request.fixturename}")
-    except UnsupportedPlatform as error:
+        server_command()
+    except (UnsupportedPlatform, NoServerProgram) as error:
         raise pytest.fail.Exception(str(error), pytrace=False) from None
 
 

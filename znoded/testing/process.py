@@ -19,8 +19,9 @@ from typing import NoReturn, Self
 
 from znoded.common.forks import Origin
 from znoded.common.word_client import parse_mode, send_word
-from znoded.testing.control import module_command, send_command
+from znoded.testing.control import send_command
 from znoded.testing.ports import HOST, endpoint, free_port
+from znoded.testing.program import server_command, server_environment
 from znoded.testing.reaper import spawn
 from znoded.testing.settings import ApiAddress, api_address
 
@@ -124,16 +125,18 @@ class Process:
         if not self.directory.is_dir():
             raise RuntimeError(f"znoded at {self.address} was closed and its directory removed; make a new one")
         self.kill()  # clean up after a previous process that exited by itself
+        command = self._command()
         self._control, theirs = socket.socketpair()
         with theirs, self.log_path.open("ab") as log:
             self._process = spawn(
-                self._command(), cwd=self.directory, env=self._environment(), stdin=theirs, stdout=log, stderr=log
+                command, cwd=self.directory, env=self._environment(), stdin=theirs, stdout=log, stderr=log
             )
 
     def _command(self) -> list[str]:
         return [
-            *module_command("znoded.testing.launcher"),
+            *server_command(),
             "serve",
+            "--test-control",
             f"--config={self._config_path}",
             f"--data-dir={self.data_dir}",
             f"--client={endpoint(self.port)}",
@@ -141,8 +144,7 @@ class Process:
         ]
 
     def _environment(self) -> dict[str, str]:
-        """Return the server's environment, without NOTIFY_SOCKET: a test server must not report to systemd."""
-        return {name: value for name, value in os.environ.items() if name != "NOTIFY_SOCKET"}
+        return server_environment()
 
     def wait_until_it_serves(self) -> None:
         """Wait until the server is ready for clients. On timeout, kill it and raise RuntimeError with its log."""

@@ -63,7 +63,8 @@ def _single_server(options: Options) -> MultiService:
     type=click.IntRange(1, MAX_MEMBERS),
     help=f"Run a cluster of N processes on loopback, by default with its data in ./{CLUSTER_DIRECTORY}.",
 )
-def serve(members: int | None, **flags: Any) -> None:
+@click.option("--test-control", is_flag=True, hidden=True)  # for znoded.testing, also that of other releases
+def serve(members: int | None, test_control: bool, **flags: Any) -> None:
     """Run a server, or a local cluster, until Ctrl-C.
 
     Without a configuration, clients connect to 127.0.0.1:2181, the web page is on 127.0.0.1:8080, and the data is in
@@ -72,6 +73,10 @@ def serve(members: int | None, **flags: Any) -> None:
     from znoded import service
     from znoded.daemon import foreground
 
+    if test_control:
+        from znoded.testing.disconnects import disconnect_on_request
+
+        disconnect_on_request()
     options = service.Options()
     if members is None:
         foreground.run(options, _arguments(flags), _single_server)

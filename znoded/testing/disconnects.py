@@ -1,10 +1,8 @@
-"""The main program of a test server: the `znoded` command, and a thread that drops client connections on request."""
+"""The server's end of `disconnect_clients()`: a thread that `znoded serve --test-control` starts."""
 
 from __future__ import annotations
 
-import gc
 import os
-import runpy
 import socket
 import threading
 from collections.abc import Collection, Iterator
@@ -13,10 +11,9 @@ from contextlib import suppress
 from znoded.testing.control import commands
 
 
-def main() -> None:
-    gc.disable()  # the server disables it anyway once it starts; doing so now saves a tenth of the import time
+def disconnect_on_request() -> None:
+    """Drop this process's client connections at each request from the socket on standard input."""
     threading.Thread(target=_take_commands, args=[socket.socket(fileno=os.dup(0))], daemon=True).start()
-    runpy.run_module("znoded", run_name="__main__")
 
 
 def _take_commands(control: socket.socket) -> None:
