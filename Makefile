@@ -228,10 +228,11 @@ docs: $(VENV)/installed-docs ## build the manual in build/site; fails on a dead 
 news: $(VENV)/installed-lint ## preview the next release's notes
 	$(BIN)/towncrier build --draft --version next
 
-# The wheel is built from the sdist, so it shows what the sdist lacks.
-dist: $(VENV)/installed-dist ## build the sdist and the wheel in dist/, check them, and serve from the installed wheel
+# Each wheel is built from its sdist, so it shows what the sdist lacks.
+dist: $(VENV)/installed-dist ## build znoded and znoded-client in dist/, check them, and serve from the installed wheels
 	rm -rf dist
 	$(BIN)/python -m build --quiet
+	$(BIN)/python -m build --quiet --no-isolation --outdir dist client
 	$(BIN)/twine check --strict dist/*
 	$(BIN)/python -m tests.distribution dist
 
@@ -258,7 +259,7 @@ $(VENV)/installed-docs: $(VENV)/installed
 	touch $@
 
 $(VENV)/installed-dist: $(VENV)/installed
-	$(INSTALL) 'build>=1.4' 'twine>=6.1'
+	$(INSTALL) 'build>=1.4' 'hatchling>=1.27' 'twine>=6.1'
 	touch $@
 
 $(VENV)/installed-bench: $(VENV)/installed-test bench/requirements.txt

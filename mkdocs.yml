@@ -92,6 +92,7 @@ nav:
           - reference/http-api.md
           - reference/python.md
           - reference/public-api.md
+          - reference/distributions.md
           - reference/sessions.md
           - reference/locks.md
           - reference/guards.md

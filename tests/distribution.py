@@ -1,8 +1,7 @@
-"""Checks the wheel and the sdist in a directory, for `make dist`: their files, and that the installed wheel serves."""
+"""Checks the wheels and the sdists in a directory, for `make dist`: their files, and that the installed wheels work."""
 
 from __future__ import annotations
 
-import os
 import re
 import subprocess
 import sys
@@ -12,10 +11,11 @@ import zipfile
 from collections.abc import Collection, Iterator
 from pathlib import Path
 
+from client import contents
+from tests.support.environments import Environment
 from znoded import __version__
 
 ROOT = Path(__file__).resolve().parent.parent
-TIMEOUT_S = 300
 SDIST_NEEDS = (
     "LICENSE",
     "Makefile",
@@ -23,11 +23,26 @@ SDIST_NEEDS = (
     "README.md",
     "SECURITY.md",
     "charts/znoded/Chart.yaml",
+    "client/pyproject.toml",
     "constraints.txt",
     "docs/operate/upgrades.md",
     "java/pom.xml",
     "tests/conftest.py",
 )
+#: Starts the `znoded` on the PATH, and uses both libraries on it.
+CLIENT_PROGRAM = """
+import asyncio
+from znoded.client.asyncio_io import asyncio_client
+from znoded.recipes import Registration
+from znoded.testing import Server
+
+async def count(server):
+    async with asyncio_client(server.api_hosts) as client, client.discover("/service") as service:
+        return len(service.instances)
+
+with Server() as server, Registration(server.hosts, "/service", "host", 1):
+    print(asyncio.run(count(server)))
+"""
 #: What running znoded or its tools in a checkout leaves there.
 _LEFTOVER = re.compile(r"(^|/)(\.venv[^/]*|__pycache__|node_modules|znoded-data|znoded-cluster|dropin\.cache)(/|$)")
 
@@ -47,17 +62,19 @@ def problems(wheel: Collection[str], sdist: Collection[str], package: Collection
     yield from (f"the sdist has {name}" for name in sdist if _LEFTOVER.search(name))
 
 
-def try_out(wheel: Path, directory: Path) -> None:
-    """Install the wheel with nothing but its dependencies, and write and read a znode."""
-    environment = {name: value for name, value in os.environ.items() if not name.startswith(("PYTHON", "ZNODED_"))}
+def client_problems(wheel: Collection[str], package: Collection[str]) -> Iterator[str]:
+    """What is wrong with a wheel of znoded-client that has these files. It was built from the sdist."""
+    metadata = f"znoded_client-{__version__}.dist-info/"
+    expected = {"znoded.py", "znoded-client.pth", f"{metadata}licenses/LICENSE"}
+    expected |= {f"znoded-client/{name}" for name in package}
+    yield from (f"the client's wheel lacks {name}" for name in sorted(expected) if name not in wheel)
+    yield from (f"the client's wheel has {name}" for name in wheel if name not in expected and metadata not in name)
 
-    def run(*command: object) -> str:
-        arguments = list(map(str, command))
-        return subprocess.check_output(arguments, cwd=directory, env=environment, text=True, timeout=TIMEOUT_S)
 
-    programs = directory / "venv" / "bin"
-    run(sys.executable, "-m", "venv", programs.parent)
-    run(programs / "pip", "install", "--quiet", "--constraint", ROOT / "constraints.txt", wheel)
+def try_out(wheel: Path, directory: Path) -> Path:
+    """Install the wheel with nothing but its dependencies, and write and read a znode. Return its `znoded`."""
+    installed = Environment(directory, "--no-compile", wheel)
+    run, programs, environment = installed.output, installed.bin, installed.variables()
     assert run(programs / "znoded", "--version") == f"znoded {__version__}\n"
     assert "serve" in run(programs / "python", "-m", "znoded", "--help")
     assert "znoded-proxy" in run(programs / "twistd", "--help")
@@ -72,17 +89,30 @@ def try_out(wheel: Path, directory: Path) -> None:
         finally:
             server.terminate()
             server.communicate()
+    return programs / "znoded"
+
+
+def try_out_client(wheel: Path, directory: Path, program: Path) -> None:
+    """Install the client's wheel with nothing but its dependencies, and use it on a test server of `program`."""
+    installed = Environment(directory, "--no-compile", wheel)
+    installed.offer_server(program)
+    assert installed.output(installed.python, "-c", CLIENT_PROGRAM) == "1\n"
 
 
 def main(directory: Path) -> None:
     wheel, sdist = directory / f"znoded-{__version__}-py3-none-any.whl", directory / f"znoded-{__version__}.tar.gz"
+    client_wheel = directory / f"znoded_client-{__version__}-py3-none-any.whl"
     with zipfile.ZipFile(wheel) as wheel_file, tarfile.open(sdist) as sdist_file:
         in_sdist = {name.partition("/")[2] for name in sdist_file.getnames()}
-        if found := list(problems(set(wheel_file.namelist()), in_sdist, package_files())):
-            sys.exit("\n".join(found))
+        found = list(problems(set(wheel_file.namelist()), in_sdist, package_files()))
+    with zipfile.ZipFile(client_wheel) as wheel_file:
+        found += client_problems(wheel_file.namelist(), contents.files())
+    if found:
+        sys.exit("\n".join(found))
     with tempfile.TemporaryDirectory() as scratch:
-        try_out(wheel, Path(scratch))
-    print(f"{wheel.name} and {sdist.name} are complete, and the installed wheel serves.")
+        program = try_out(wheel, Path(scratch, "server"))
+        try_out_client(client_wheel, Path(scratch, "client"), program)
+    print(f"znoded and znoded-client {__version__} are complete, and the installed wheels work.")
     if fragments := list((ROOT / "newsfragments").glob("*.md")):
         print(f"Not ready for a release: {len(fragments)} news fragments are not in NEWS.md yet.")
 

@@ -20,7 +20,9 @@ from tests.layout import LAYERS, LIBRARIES, PACKAGE, ROOT, SOURCES, leads_somewh
 OTHER_SOURCES = sorted(
     path for folder in ("tests", "bench", "examples") for path in (ROOT / folder).rglob("*.py") if path.stat().st_size
 )
-KEPT_FOLDERS = ("znoded", "twisted", "tests", "bench", "examples", "java/src", "conf", "docs", "newsfragments", ".ci")
+KEPT_FOLDERS = (
+    "znoded", "client", "twisted", "tests", "bench", "examples", "java/src", "conf", "docs", "newsfragments", ".ci",
+)  # fmt: skip
 TEXT_SUFFIXES = {".py", ".toml", ".cfg", ".md", ".service", ".c", ".h", ".java", ".go", ".js", ".sh", ".txt", ""}
 
 MAY_IMPORT = {name: set().union(*LAYERS[:depth]) for depth, layer in enumerate(LAYERS) for name in layer}

@@ -40,7 +40,7 @@ def _files_of(program: Path) -> dict[str, Path]:
     if program.is_file() and program.suffix == ".whl":
         _check_wheels(program, [program])
         return {program.name: program}
-    if wheels := sorted(program.glob("[!.]*.whl")):
+    if wheels := sorted(set(program.glob("[!.]*.whl")) - set(program.glob("znoded_client-*"))):  # as in dist/
         _check_wheels(program, wheels)
         if len(wheels) == 1:
             warn(f"warning: {program} has no dependencies; for servers to download them, give --program {wheels[0]}")
