@@ -14,7 +14,7 @@ from tests.testing.programs import run_program
 PROJECT = tomllib.loads((ROOT / "client/pyproject.toml").read_text())["project"]
 REQUIRED = {Requirement(each).name for each in PROJECT["dependencies"]}
 #: What an application adds for one feature, as docs/reference/distributions.md lists it.
-OPTIONAL = {"cryptography", "puresasl", "pytest", "twisted"}
+OPTIONAL = {"cryptography", "puresasl", "pyasn1", "pytest", "twisted"}
 #: Imports every library where only the packages in its arguments are installed.
 WITH_ONLY = """
 import sys
@@ -40,7 +40,8 @@ def imports():
 
 def test_it_has_the_libraries_and_of_the_rest_only_the_helpers_that_they_import(imports):
     packages = {path.relative_to(PACKAGE).parts[0] for path in imports}
-    assert packages - {"__init__.py", "common"} == LIBRARIES, "move what a library imports to znoded/common"
+    assert packages > LIBRARIES, "add the library to client/contents.py"
+    assert not packages - {"__init__.py", "common", *contents.LIBRARIES}, "move what a library imports to znoded/common"
     assert {PACKAGE / "common" / f"{name}.py" for name in ("__init__", "atomic_file", "multiplex")} < set(imports)
     assert PACKAGE / "common" / "feature_level.py" not in imports
 

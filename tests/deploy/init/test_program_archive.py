@@ -19,7 +19,7 @@ def write_wheels(folder, *names):
 
 
 def test_a_wheel_and_a_folder_have_their_layouts_and_no_times(tmp_path):
-    write_wheels(tmp_path, OWN, OTHER, "stray.zip")
+    write_wheels(tmp_path, OWN, OTHER, "stray.zip", "znoded_client-0.10.0-py3-none-any.whl")
     for program, names in (tmp_path / OWN, [OWN]), (tmp_path, [f"wheels/{OWN}", f"wheels/{OTHER}"]):
         packed = packed_program(program)
         with tarfile.open(fileobj=io.BytesIO(packed)) as archive:
