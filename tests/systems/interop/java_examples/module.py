@@ -60,7 +60,7 @@ class Page {
 
 def install_module(parts, directory):
     """Run `mvn install` in a copy of java/, which also runs its JUnit tests. Return the jar."""
-    _copy_module(directory)
+    directory = _copy_module(directory)
     _run_maven(parts, directory, "install")
     (jar,) = directory.glob("target/*[0-9].jar")
     return jar
@@ -68,14 +68,15 @@ def install_module(parts, directory):
 
 def run_tests_on_znoded(parts, directory):
     """Run the JUnit tests that start a znoded for each case, in a copy of java/. Return their report."""
-    _copy_module(directory)
+    directory = _copy_module(directory)
     _run_maven(parts, directory, "test", "-Dtest=InheritanceOnZnodedTest", PROGRAM_OPTION)
     (report,) = directory.glob("target/surefire-reports/TEST-*.xml")
     return ElementTree.parse(report).getroot()
 
 
 def _copy_module(directory):
-    shutil.copytree(MODULE, directory, ignore=shutil.ignore_patterns("target"), dirs_exist_ok=True)
+    shutil.copy(ROOT / "LICENSE", directory)
+    return shutil.copytree(MODULE, directory / "java", ignore=shutil.ignore_patterns("target"))
 
 
 def run_users_project(parts, directory, curator_version):

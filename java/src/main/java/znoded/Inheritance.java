@@ -1,12 +1,10 @@
 package znoded;
 
+import java.util.Arrays;
 import java.util.Collections;
 import java.util.List;
-import org.apache.curator.CuratorZookeeperClient;
-import org.apache.curator.RetryLoop;
 import org.apache.curator.framework.CuratorFramework;
 import org.apache.curator.utils.ZKPaths;
-import org.apache.zookeeper.CreateMode;
 import org.apache.zookeeper.KeeperException;
 import org.apache.zookeeper.ZooDefs.Ids;
 import org.apache.zookeeper.ZooDefs.Perms;
@@ -14,10 +12,11 @@ import org.apache.zookeeper.data.ACL;
 import org.apache.zookeeper.data.Id;
 import org.apache.zookeeper.proto.CreateRequest;
 
-/** Chooses the ACLs of a lock's znodes. It passes on a parent's ACL that suits every creator, or else asks znoded. */
+/** Chooses the ACLs of new znodes. It passes on a parent's ACL that suits every creator, or else asks znoded. */
 final class Inheritance {
     /** What a new znode is for, as in znoded/common/acl_rule.py. */
     enum Use {
+        VALUE(Perms.WRITE, Perms.READ | Perms.WRITE),
         CONTENDER(Perms.CREATE | Perms.DELETE, Perms.READ | Perms.WRITE | Perms.DELETE),
         PARENT_OF_EPHEMERALS(Perms.DELETE, Perms.READ | Perms.WRITE | Perms.DELETE);
 
@@ -51,8 +50,13 @@ final class Inheritance {
     /** Has no namespace, because Curator creates a missing one at its first use, by default with the open ACL. */
     final CuratorFramework root;
 
-    Inheritance(CuratorFramework client) {
+    private final Session session;
+    private final Session.Waiter waiter;
+
+    Inheritance(CuratorFramework client, Session session, Session.Waiter waiter) {
         this.root = client.usingNamespace(null);
+        this.session = session;
+        this.waiter = waiter;
     }
 
     /** Returns the ACL that the client's ACLProvider names for a path, or null if that is the open ACL. */
@@ -65,17 +69,21 @@ final class Inheritance {
     /** Returns the ACL for a child of {@code parent}. Throws NoNodeException if that is missing. */
     List<ACL> below(String parent, Use use) throws Exception {
         try {
-            List<ACL> acl = root.getACL().forPath(parent);
-            return canPassOn(acl, use) ? acl : use.request;
+            return below(waiter.await(session.acl(parent)), use);
         } catch (KeeperException.NoAuthException unreadable) {
             return use.request;
         }
     }
 
-    /** Creates a container and its missing parents. Throws NoNodeException if the chroot is missing. */
+    /** Returns the ACL for a child of a znode that has, or is about to get, the ACL {@code parent}. */
+    static List<ACL> below(List<ACL> parent, Use use) {
+        return !isRequest(parent) && canPassOn(parent, use) ? parent : use.request;
+    }
+
+    /** Creates a container and its missing parents. Throws NoNodeException if one is deleted meanwhile. */
     void createPath(String path) throws Exception {
         if (path.equals("/")) {
-            throw new KeeperException.NoNodeException(path);
+            throw new FencedMutex.MissingChrootException();
         }
         String parent = ZKPaths.getPathAndNode(path).getPath();
         try {
@@ -86,19 +94,21 @@ final class Inheritance {
         }
     }
 
-    /** Returns what to throw for a create with {@code acl} that the server found invalid. */
-    static KeeperException explain(KeeperException.InvalidACLException refusal, String path, List<ACL> acl) {
-        boolean isRequest = acl == Use.CONTENDER.request || acl == Use.PARENT_OF_EPHEMERALS.request;
-        return isRequest ? new AclUnknownException(path) : refusal;
+    /** Returns what to throw for a create with {@code acl} that has failed. */
+    static KeeperException explain(KeeperException failure, String path, List<ACL> acl) {
+        boolean isUnknown = failure instanceof KeeperException.InvalidACLException && isRequest(acl);
+        return isUnknown ? new AclUnknownException(path) : failure;
+    }
+
+    private static boolean isRequest(List<ACL> acl) {
+        return Arrays.stream(Use.values()).anyMatch(use -> use.request == acl);
     }
 
     private void createContainer(String parent, String path) throws Exception {
         List<ACL> provided = provided(path);
         List<ACL> acl = provided != null ? provided : below(parent, Use.PARENT_OF_EPHEMERALS);
-        CuratorZookeeperClient connection = root.getZookeeperClient();
         try {
-            RetryLoop.callWithRetry(
-                    connection, () -> connection.getZooKeeper().create(path, new byte[0], acl, CreateMode.CONTAINER));
+            waiter.await(session.createContainer(path, acl));
         } catch (KeeperException.NodeExistsException anotherWasFirst) {
             return;
         } catch (KeeperException.InvalidACLException refusal) {

@@ -1,0 +1,30 @@
+package znoded;
+
+import java.util.concurrent.Executor;
+import java.util.concurrent.Executors;
+import java.util.concurrent.ScheduledThreadPoolExecutor;
+import java.util.concurrent.TimeUnit;
+
+/** The threads that all leases share. They end when idle, and do not keep the JVM alive. */
+final class Background {
+    /** Runs the library's timers and handles replies. Its tasks must not block. */
+    static final ScheduledThreadPoolExecutor TIMER =
+            new ScheduledThreadPoolExecutor(1, task -> daemon(task, "znoded timer"));
+    /** Runs the application's callbacks, which may block. */
+    static final Executor CALLBACKS = Executors.newCachedThreadPool(task -> daemon(task, "znoded callback"));
+
+    static {
+        TIMER.setRemoveOnCancelPolicy(true);
+        TIMER.setKeepAliveTime(1, TimeUnit.MINUTES);
+        TIMER.allowCoreThreadTimeOut(true);
+    }
+
+    private Background() {
+    }
+
+    static Thread daemon(Runnable task, String name) {
+        Thread thread = new Thread(task, name);
+        thread.setDaemon(true);
+        return thread;
+    }
+}
