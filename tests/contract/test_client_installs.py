@@ -19,6 +19,20 @@ import sys
 files = [module.__file__ for name, module in sys.modules.items() if name.split(".")[0] == "znoded"]
 print(znoded.__version__, *{{file.rpartition("/znoded/")[0] for file in files}})
 """
+TOUR = """
+from twisted.internet.task import react
+from tests.testing.tour import tour
+from znoded.client.twisted_io import twisted_client
+from znoded.testing import Cluster
+
+async def read(reactor, hosts):
+    async with twisted_client(reactor, hosts) as client:
+        print((await client.get("/kept")).key)
+
+with Cluster() as cluster:
+    tour(cluster)
+    react(read, [cluster.api_hosts])
+"""
 ONE_SERVER = "def test_a_server(znoded_server):\n    znoded_server.disconnect_clients()\n"
 
 
@@ -85,13 +99,12 @@ def test_the_examples_of_the_testing_page_pass(with_pytest):
     assert "3 passed" in done.stdout, done.stdout
 
 
-def test_every_fault_works_on_the_server_from_the_path(with_pytest):
+def test_every_fault_works_on_the_server_from_the_path_and_the_client_on_the_applications_twisted(tmp_path):
+    environment = client_environment(tmp_path, "--no-compile", "pytest", "Twisted")
     for name in ("testing/tour.py", "testing/clients.py", "support/waiting.py"):
-        (target := with_pytest.directory / "tests" / name).parent.mkdir(parents=True, exist_ok=True)
+        (target := tmp_path / "tests" / name).parent.mkdir(parents=True, exist_ok=True)
         shutil.copy(ROOT / "tests" / name, target)
-    program = "from tests.testing.tour import tour\nfrom znoded.testing import Cluster\nwith Cluster() as c: tour(c)"
-    done = with_pytest.run(with_pytest.python, "-c", program)
-    assert done.returncode == 0, done.stderr
+    assert environment.output(environment.python, "-c", TOUR) == "/kept\n"
 
 
 def test_without_a_server_only_the_tests_with_a_fixture_fail(with_pytest):
