@@ -74,6 +74,11 @@ class Proxy:
         self._op_to_lose = op
         self.lost_answer.clear()
 
+    @staticmethod
+    def filter_answers(data: bytes) -> bytes:
+        """Return the start of `data` that the client gets. If a replacement returns less, the connection ends."""
+        return data
+
     def __enter__(self) -> Self:
         return self
 
@@ -121,7 +126,10 @@ class Proxy:
                         self.lost_answer.set()
                         source.shutdown(socket.SHUT_RDWR)
                         return
-                target.sendall(data)
+                passed = data if is_request else self.filter_answers(data)
+                target.sendall(passed)
+                if len(passed) < len(data):
+                    break
         self._goes.wait()
         for each in (source, target):
             _close(each)

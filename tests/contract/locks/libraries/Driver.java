@@ -1,0 +1,209 @@
+import static java.util.concurrent.TimeUnit.SECONDS;
+
+import java.io.Closeable;
+import java.util.List;
+import java.util.Map;
+import java.util.Optional;
+import java.util.Scanner;
+import java.util.concurrent.Callable;
+import java.util.concurrent.CompletableFuture;
+import java.util.concurrent.ConcurrentHashMap;
+import java.util.concurrent.CopyOnWriteArrayList;
+import java.util.concurrent.CountDownLatch;
+import java.util.concurrent.ExecutionException;
+import java.util.concurrent.ExecutorService;
+import java.util.concurrent.Executors;
+import java.util.concurrent.Future;
+import java.util.concurrent.TimeoutException;
+import org.apache.curator.RetrySleeper;
+import org.apache.curator.framework.CuratorFramework;
+import org.apache.curator.framework.CuratorFrameworkFactory;
+import org.apache.curator.retry.RetryForever;
+import znoded.FencedLeader;
+import znoded.FencedMutex;
+import znoded.Lease;
+
+/** Runs each line `CALL CLIENT VERB WORD...` on a thread, and prints `CALL ok RESULT` or `CALL error CAUSES`. */
+final class Driver {
+    /** A mutex belongs to the thread that acquired it. */
+    private final ExecutorService owner = Executors.newSingleThreadExecutor();
+    private final List<String> heard = new CopyOnWriteArrayList<>();
+    private final List<String> observed = new CopyOnWriteArrayList<>();
+    private final CountDownLatch closed = new CountDownLatch(1);
+    private volatile CuratorFramework client;
+    private volatile String path;
+    private volatile String identifier;
+    private volatile FencedMutex mutex;
+    private volatile FencedLeader candidate;
+    private volatile Lease lease;
+    private volatile Future<?> waiting;
+    private volatile CompletableFuture<Long> elected;
+    /** Lets the leader's task return. Until then it is at work, also after an interrupt. */
+    private volatile CompletableFuture<Void> finished = new CompletableFuture<>();
+    private volatile boolean isLeaving;
+
+    public static void main(String[] arguments) {
+        Map<String, Driver> drivers = new ConcurrentHashMap<>();
+        ExecutorService threads = Executors.newCachedThreadPool();
+        for (Scanner lines = new Scanner(System.in); lines.hasNextLine(); ) {
+            String[] words = lines.nextLine().split(" ");
+            Driver driver = drivers.computeIfAbsent(words[1], name -> new Driver());
+            threads.execute(() -> System.out.println(words[0] + " " + outcome(() -> driver.run(words))));
+        }
+        System.exit(0);
+    }
+
+    private static String outcome(Callable<Object> call) {
+        try {
+            return "ok " + call.call();
+        } catch (Throwable error) {
+            StringBuilder causes = new StringBuilder("error");
+            for (Throwable each = error; each != null; each = each.getCause()) {
+                if (!(each instanceof ExecutionException)) {
+                    causes.append(' ').append(each);
+                }
+            }
+            return causes.toString().replace('\n', ' ');
+        }
+    }
+
+    private static String word(Optional<FencedLeader.Leader> leader) {
+        return leader.map(each -> each.identifier() + "@" + each.epoch()).orElse("@");
+    }
+
+    private Object run(String[] words) throws Exception {
+        switch (words[2]) {
+            case "open":
+                path = words[4];
+                identifier = words[7];
+                open(words[3], Integer.parseInt(words[5]), Boolean.parseBoolean(words[6]));
+                break;
+            case "acquire":
+                Future<Long> token = owner.submit(() -> acquire(Long.parseLong(words[3])));
+                waiting = token;
+                return token.get();
+            case "release":
+                isLeaving = true;
+                return owner.submit(() -> {
+                    mutex.release();
+                    return null;
+                }).get();
+            case "campaign":
+                return campaign();
+            case "cancel":
+                isLeaving = true;
+                while (waiting == null) {
+                    Thread.sleep(1);
+                }
+                if (waiting.cancel(true) && candidate != null) {
+                    resign();
+                }
+                break;
+            case "resign":
+                isLeaving = true;
+                resign();
+                break;
+            case "standing":
+                return lease.standing();
+            case "heard":
+                return String.join(" ", heard);
+            case "commit":
+                lease.guarded().create(words[3], new byte[0]).commit();
+                break;
+            case "leader":
+                return word(newCandidate().leader());
+            case "observe":
+                try (Closeable observer = newCandidate().observe(leader -> observed.add(word(leader)))) {
+                    closed.await();
+                }
+                break;
+            case "observed":
+                return String.join(" ", observed);
+            case "close":
+                closed.countDown();
+                client.close();
+                owner.shutdownNow();
+                resign();
+                break;
+            default:
+                throw new IllegalArgumentException(words[2]);
+        }
+        return "";
+    }
+
+    private void open(String hosts, int timeoutMs, boolean isImpatient) throws InterruptedException {
+        client = CuratorFrameworkFactory.builder()
+                .connectString(hosts)
+                .ensembleTracker(false) // it would lead past the relays
+                .sessionTimeoutMs(timeoutMs)
+                .connectionTimeoutMs(1_000)
+                .retryPolicy(new RetryForever(100) {
+                    @Override
+                    public boolean allowRetry(int count, long elapsedMs, RetrySleeper sleeper) {
+                        return !(isImpatient && isLeaving && count > 0) && super.allowRetry(count, elapsedMs, sleeper);
+                    }
+                })
+                .build();
+        CountDownLatch connected = new CountDownLatch(1);
+        client.getConnectionStateListenable().addListener((same, state) -> connected.countDown());
+        client.start();
+        connected.await();
+        mutex = new FencedMutex(client, path, identifier);
+        mutex.onStanding((which, standing) -> heard.add(standing.name()));
+    }
+
+    private long acquire(long timeoutS) throws Exception {
+        if (timeoutS < 0) {
+            mutex.acquire();
+        } else if (!mutex.acquire(timeoutS, SECONDS)) {
+            throw new TimeoutException(path);
+        }
+        lease = mutex.lease();
+        try {
+            return lease.token();
+        } catch (InterruptedException cancelled) {
+            mutex.release();
+            throw cancelled;
+        }
+    }
+
+    private FencedLeader newCandidate() {
+        return new FencedLeader(client, path, identifier, this::lead);
+    }
+
+    /** Waits for the next term. A candidate that has lost one ends its task, and has to queue again by itself. */
+    private long campaign() throws Exception {
+        CompletableFuture<Void> earlier = finished;
+        finished = new CompletableFuture<>();
+        elected = new CompletableFuture<>();
+        earlier.complete(null);
+        if (candidate == null) {
+            candidate = newCandidate();
+            candidate.start();
+        }
+        waiting = elected;
+        return elected.get();
+    }
+
+    /** An interrupt is how the task hears of a loss. */
+    private void lead(Lease own) throws Exception {
+        CompletableFuture<Void> term = finished;
+        lease = own;
+        elected.complete(own.token());
+        try {
+            new CountDownLatch(1).await();
+        } catch (InterruptedException stop) {
+            heard.add(Lease.Standing.LOST.name());
+            term.join();
+        }
+    }
+
+    private void resign() {
+        FencedLeader leaving = candidate;
+        candidate = null;
+        finished.complete(null);
+        if (leaving != null) {
+            leaving.close();
+        }
+    }
+}

@@ -1,0 +1,70 @@
+"""The interface behind which every library takes part."""
+
+from dataclasses import dataclass
+from pathlib import Path
+
+from tests.support.waiting import InThread
+
+LOCK, READ_LOCK, ELECTION = LOCKS = ("lock", "read lock", "election")
+CONFIG, DISCOVERY = COPIES = ("configuration", "discovery")
+GUARDED, REGISTRATION = "guarded transaction", "registration"
+#: What a contender shows to others.
+IDENTIFIER = "candidate"
+#: The instance that a registration lists.
+ADDRESS, PORT = "192.0.2.1", 8000
+#: Longer than any wait of a test, so that neither a timeout nor an expiry can do a library's work.
+LONG_S = 600
+
+
+class Lost(Exception):
+    """A guarded transaction was refused because its lease has ended."""
+
+
+@dataclass(frozen=True)
+class Options:
+    """`timeout_s` is the session's. With `grace_s`, a lease survives an outage for so long.
+
+    Calls of a client that `is_impatient` give up soon in an outage, so that the cleanup in the background is tested.
+    """
+
+    hosts: str
+    path: str
+    recipe: str
+    cache_file: Path
+    timeout_s: int = LONG_S
+    grace_s: int | None = None
+    is_impatient: bool = False
+
+
+class Library:
+    """One client, which uses one recipe on one path. A subclass has the methods for the recipes that it offers.
+
+    Locks and elections: `contend()` prepares for `_acquire(timeout_s)`, `_release()`, `cancel()` and `standing()`.
+    `heard` has the standings that the callback got. `commit(path)` creates a znode in a guarded transaction.
+    `leader()` is `(identifier, epoch)` or None, and after `observe()`, `observed` has each of them.
+
+    `follow(timeout_s)` and `register(timeout_s)` return the library's own started object, and `stop(it)` closes that.
+    """
+
+    uses_api = False
+    #: In each request that queues or removes a contender.
+    marker = b"fenced-"
+    token = None
+    #: The latest `acquire` or `release`, which do not block. `cancel` gives it up.
+    call = None
+
+    def __init__(self, options):
+        self.options, self.hosts, self.path, self.recipe = options, options.hosts, options.path, options.recipe
+        self.outage_options = {"survive_outage": True, "grace_s": options.grace_s} if options.grace_s else {}
+        self.open()
+
+    def acquire(self, timeout_s=None):
+        self.call = InThread(lambda: self._acquire(timeout_s))
+        return self.call
+
+    def release(self):
+        self.call = InThread(self._release)
+        return self.call
+
+    def accept_lost_data(self):
+        """Do what the manual asks of a program whose server was emptied."""
