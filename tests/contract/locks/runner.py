@@ -1,0 +1,66 @@
+"""Runs the cases of a scene side by side, and reports every one that fails."""
+
+import inspect
+import threading
+import traceback
+from contextlib import ExitStack
+from functools import partial
+
+import pytest
+
+from tests.contract.locks.table import cases
+from tests.contract.locks.world import Case, World
+
+
+class Run:
+    """One case on its way through its script."""
+
+    def __init__(self, world, script, recipe, library, make_library):
+        self.name = f"{recipe}, {library.__name__}: {script}"
+        self.failure, self._case = None, None
+        self._phases = self._run(script, partial(Case, world, make_library, library.uses_api, recipe))
+
+    def _run(self, script, make_case):
+        self._case = make_case()
+        if inspect.isgenerator(phases := script.run(self._case)):
+            yield from phases
+
+    def advance(self):
+        self._note_failure(lambda: next(self._phases, None))
+
+    def finish(self):
+        self._note_failure(lambda: list(self._phases))
+
+    def close(self):
+        if self._case:
+            self._note_failure(self._case.close)
+
+    def _note_failure(self, call):
+        try:
+            call()
+        except (Exception, pytest.fail.Exception):
+            self.failure = self.failure or traceback.format_exc()
+
+
+def side_by_side(step, runs):
+    threads = [threading.Thread(target=step, args=[run], daemon=True) for run in runs]
+    for thread in threads:
+        thread.start()
+    for thread in threads:
+        thread.join()
+
+
+def play(scene, libraries, directory):
+    """Run a scene. `libraries` maps each library's class to a function that makes a client from its options."""
+    with ExitStack() as stack:
+        world = World(stack, directory, scene.members, scene.min_timeout_s)
+        runs = [Run(world, *each, libraries[each[2]]) for each in cases(scene, libraries)]
+        stack.callback(side_by_side, Run.close, runs)
+        side_by_side(Run.advance, runs)
+        for _ in scene.fault(world):
+            side_by_side(Run.advance, runs)
+        side_by_side(Run.finish, runs)
+    if failed := [run for run in runs if run.failure]:
+        details = [f"---- {run.name}\n{run.failure}" for run in failed]
+        summary = [f"{run.name}: {run.failure.splitlines()[-1]}" for run in failed]
+        pytest.fail("\n".join([f"{len(failed)} of {len(runs)} cases failed:", *summary, *details]), pytrace=False)
