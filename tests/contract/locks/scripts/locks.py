@@ -90,17 +90,17 @@ class Contest:
         )
         assert not self.rival.is_done, "two holders"
 
-    def check_empty(self):
+    def check_empty(self, has_ended=lambda: True):
         def is_empty():
             names = self.case.children()
             assert not any(name.startswith("kept-") for name in names), "its session had to expire"
-            return not names
+            return not names and has_ended()
 
         wait_until(is_empty, lambda: f"the lock is freed of {self.case.children()}")
 
     def check_freed(self):
+        self.check_empty(lambda: self.rival.is_done)
         self.rival.result()
-        self.check_empty()
 
     def check_kept(self):
         self.check_held()
