@@ -41,7 +41,7 @@ class Script(NamedTuple):
     needs: tuple[str, ...]
 
     def __str__(self):
-        return f"{self.run.func.__name__}({', '.join(map(str, self.run.args or self.run.keywords.values()))})"
+        return f"{self.run.func.__name__}({', '.join(map(str, self.run.keywords.values()))})"
 
 
 class Scene(NamedTuple):
@@ -167,8 +167,10 @@ TABLE = {
         ], faults.required_login),
     },
     "changed ACL": {
-        "steps": Scene(lock(locks.a_refused_step_leaves_the_lock_held_or_free, REFUSALS, step=["acquire"])
-                       + lock(locks.a_refused_step_leaves_the_lock_held_or_free, step=locks.STEPS[1:]), members=3),
+        "steps": Scene([
+            *lock(locks.a_refused_step_leaves_the_lock_held_or_free, REFUSALS, step=locks.STEPS[:1]),
+            *lock(locks.a_refused_step_leaves_the_lock_held_or_free, step=locks.STEPS[1:]),
+        ], members=3),
         "refusals": Scene([
             *lock(locks.an_acquire_names_an_acl, CALLS, REFUSALS),
             *election(leaders.an_acl_is_not_an_empty_election),

@@ -111,9 +111,9 @@ final class Driver {
                 lease.guarded().create(words[3], new byte[0]).commit();
                 break;
             case "leader":
-                return word(newCandidate().leader());
+                return word(new FencedLeader(client, path).leader());
             case "observe":
-                try (Closeable observer = newCandidate().observe(leader -> observed.add(word(leader)))) {
+                try (Closeable observer = new FencedLeader(client, path).observe(leader -> observed.add(word(leader)))) {
                     closed.await();
                 }
                 break;
@@ -167,10 +167,6 @@ final class Driver {
         }
     }
 
-    private FencedLeader newCandidate() {
-        return new FencedLeader(client, path, identifier, this::lead);
-    }
-
     /** Waits for the next term. A candidate that has lost one ends its task, and has to queue again by itself. */
     private long campaign() throws Exception {
         CompletableFuture<Void> earlier = finished;
@@ -178,7 +174,7 @@ final class Driver {
         elected = new CompletableFuture<>();
         earlier.complete(null);
         if (candidate == null) {
-            candidate = newCandidate();
+            candidate = new FencedLeader(client, path, identifier, this::lead);
             candidate.start();
         }
         waiting = elected;
