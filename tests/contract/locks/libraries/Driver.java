@@ -15,7 +15,6 @@ import java.util.concurrent.ExecutorService;
 import java.util.concurrent.Executors;
 import java.util.concurrent.Future;
 import java.util.concurrent.TimeoutException;
-import org.apache.curator.RetrySleeper;
 import org.apache.curator.framework.CuratorFramework;
 import org.apache.curator.framework.CuratorFrameworkFactory;
 import org.apache.curator.retry.RetryForever;
@@ -40,7 +39,6 @@ final class Driver {
     private volatile CompletableFuture<Long> elected;
     /** Lets the leader's task return. Until then it is at work, also after an interrupt. */
     private volatile CompletableFuture<Void> finished = new CompletableFuture<>();
-    private volatile boolean isLeaving;
 
     public static void main(String[] arguments) {
         Map<String, Driver> drivers = new ConcurrentHashMap<>();
@@ -75,15 +73,14 @@ final class Driver {
         switch (words[2]) {
             case "open":
                 path = words[4];
-                identifier = words[7];
-                open(words[3], Integer.parseInt(words[5]), Boolean.parseBoolean(words[6]));
+                identifier = words[6];
+                open(words[3], Integer.parseInt(words[5]));
                 break;
             case "acquire":
                 Future<Long> token = owner.submit(() -> acquire(Long.parseLong(words[3])));
                 waiting = token;
                 return token.get();
             case "release":
-                isLeaving = true;
                 return owner.submit(() -> {
                     mutex.release();
                     return null;
@@ -91,7 +88,6 @@ final class Driver {
             case "campaign":
                 return campaign();
             case "cancel":
-                isLeaving = true;
                 while (waiting == null) {
                     Thread.sleep(1);
                 }
@@ -100,7 +96,6 @@ final class Driver {
                 }
                 break;
             case "resign":
-                isLeaving = true;
                 resign();
                 break;
             case "standing":
@@ -113,7 +108,7 @@ final class Driver {
             case "leader":
                 return word(new FencedLeader(client, path).leader());
             case "observe":
-                try (Closeable observer = new FencedLeader(client, path).observe(leader -> observed.add(word(leader)))) {
+                try (Closeable observer = new FencedLeader(client, path).observe(each -> observed.add(word(each)))) {
                     closed.await();
                 }
                 break;
@@ -131,18 +126,12 @@ final class Driver {
         return "";
     }
 
-    private void open(String hosts, int timeoutMs, boolean isImpatient) throws InterruptedException {
+    private void open(String hosts, int timeoutMs) throws InterruptedException {
         client = CuratorFrameworkFactory.builder()
                 .connectString(hosts)
                 .ensembleTracker(false) // it would lead past the relays
                 .sessionTimeoutMs(timeoutMs)
-                .connectionTimeoutMs(1_000)
-                .retryPolicy(new RetryForever(100) {
-                    @Override
-                    public boolean allowRetry(int count, long elapsedMs, RetrySleeper sleeper) {
-                        return !(isImpatient && isLeaving && count > 0) && super.allowRetry(count, elapsedMs, sleeper);
-                    }
-                })
+                .retryPolicy(new RetryForever(100))
                 .build();
         CountDownLatch connected = new CountDownLatch(1);
         client.getConnectionStateListenable().addListener((same, state) -> connected.countDown());

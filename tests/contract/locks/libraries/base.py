@@ -24,7 +24,7 @@ class Lost(Exception):
 class Options:
     """`timeout_s` is the session's. With `grace_s`, a lease survives an outage for so long.
 
-    Calls of a client that `is_impatient` give up soon in an outage, so that the cleanup in the background is tested.
+    Calls of an HTTP client that `is_impatient` give up soon, so that the cleanup in the background is tested.
     """
 
     hosts: str

@@ -61,7 +61,7 @@ class Java(Library):
         return self._driver.ask(self._number, *words)
 
     def open(self):
-        self._ask("open", self.hosts, self.path, 1000 * self.options.timeout_s, self.options.is_impatient, IDENTIFIER)
+        self._ask("open", self.hosts, self.path, 1000 * self.options.timeout_s, IDENTIFIER)
 
     def contend(self):
         """Do nothing, as the client has its session."""
