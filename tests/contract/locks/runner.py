@@ -38,8 +38,8 @@ class Run:
     def _note_failure(self, call):
         try:
             call()
-        except (Exception, pytest.fail.Exception):
-            self.failure = self.failure or traceback.format_exc()
+        except (Exception, pytest.fail.Exception) as error:
+            self.failure = self.failure or error
 
 
 def side_by_side(step, runs):
@@ -61,6 +61,6 @@ def play(scene, libraries, directory):
             side_by_side(Run.advance, runs)
         side_by_side(Run.finish, runs)
     if failed := [run for run in runs if run.failure]:
-        details = [f"---- {run.name}\n{run.failure}" for run in failed]
-        summary = [f"{run.name}: {run.failure.splitlines()[-1]}" for run in failed]
+        details = [f"---- {run.name}\n{''.join(traceback.format_exception(run.failure))}" for run in failed]
+        summary = [f"{run.name}: {run.failure!r:.300}" for run in failed]
         pytest.fail("\n".join([f"{len(failed)} of {len(runs)} cases failed:", *summary, *details]), pytrace=False)

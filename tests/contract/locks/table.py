@@ -116,7 +116,7 @@ TABLE = {
             *lock(locks.a_holder_with_grace_outlasts_the_timeout, GRACE),
             *lock(locks.a_holder_is_lost_when_its_time_is_over),
             *lock(locks.a_holder_is_lost_when_its_time_is_over, GRACE, grace_s=[locks.SHORT_GRACE_S]),
-            *transaction(guarded.a_commit_does_not_wait_beyond_the_loss),
+            *transaction(guarded.a_commit_does_not_wait_beyond_the_loss, is_cut_off=(False, True)),
         ], faults.long_outage, 3, SHORT_S),
         "lock-delay": Scene([
             *of((LOCK,))(locks.a_lost_lock_keeps_its_delay),

@@ -8,6 +8,7 @@ from tests.contract.locks.libraries.base import LONG_S, Lost
 from tests.contract.locks.replies import each_reply
 from tests.contract.locks.scripts.locks import Contest, cancel_as_an_operator
 from tests.contract.locks.world import ACL, READ_ONLY, SHORT_S, refused
+from tests.recipes.proxy import Proxy
 from tests.support.waiting import InThread, wait_until
 from znoded.recipes import Standing
 
@@ -71,13 +72,20 @@ def a_commit_tells_the_truth_whichever_reply_is_lost(case):
         writer.check_writes()
 
 
-def a_commit_does_not_wait_beyond_the_loss(case):
+def a_commit_does_not_wait_beyond_the_loss(case, is_cut_off):
+    """If its outcome is unknown, it may still be applied, but only before the next holder begins."""
     writer = Writer(case, timeout_s=SHORT_S)
     yield
-    refused(writer.begin().result)
+    if is_cut_off:
+        case.network(Proxy.cut)
+    error = refused(writer.begin().result)
+    case.network(Proxy.mend)
     yield
-    writer.new_rival().acquire().release()
-    assert not writer.is_applied()
+    with writer.new_rival():
+        was_applied = writer.is_applied()
+    writer.check_empty()
+    assert writer.is_applied() == was_applied
+    assert not (was_applied and isinstance(error, Lost))
 
 
 def a_cancelled_holder_cannot_write(case, target):
