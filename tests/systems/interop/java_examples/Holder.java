@@ -7,16 +7,20 @@ import java.sql.ResultSet;
 import java.sql.SQLException;
 import java.sql.Statement;
 import java.util.Scanner;
+import java.util.Timer;
+import java.util.TimerTask;
 import java.util.concurrent.Callable;
 import java.util.concurrent.FutureTask;
 import java.util.concurrent.TimeUnit;
 import org.apache.curator.framework.CuratorFramework;
 import org.apache.curator.framework.CuratorFrameworkFactory;
+import org.apache.curator.framework.recipes.leader.LeaderLatch;
 import org.apache.curator.framework.recipes.locks.InterProcessMutex;
 import org.apache.curator.retry.RetryForever;
 import znoded.FencedLeader;
 import znoded.FencedMutex;
 import znoded.FencingGuard;
+import znoded.GuardedTransaction;
 import znoded.Lease;
 
 /** Runs a command of URL-encoded words from each line, and prints `= RESULT` or `= EXCEPTION SQLSTATE MESSAGE`. */
@@ -26,6 +30,8 @@ final class Holder {
     private FencedMutex mutex;
     private InterProcessMutex stock;
     private FencedLeader candidate;
+    private FencedLeader observer;
+    private LeaderLatch latch;
     private Lease lease;
     private Connection database;
 
@@ -59,10 +65,29 @@ final class Holder {
 
     private static void lead(Lease lease) throws Exception {
         System.out.println("leads " + lease.token());
-        while (true) {
-            lease.token();
-            Thread.sleep(100);
+        try {
+            Thread.sleep(Long.MAX_VALUE);
+        } finally {
+            System.out.println("interrupted " + lease.standing());
         }
+    }
+
+    private static long seconds(String[] words) {
+        return words.length > 1 ? Long.parseLong(words[1]) : 0;
+    }
+
+    /** Commits operations of the form KIND:PATH. */
+    private void commit(String[] words) throws Exception {
+        GuardedTransaction transaction = lease.guarded();
+        for (int i = 1; i < words.length; i++) {
+            String path = words[i].split(":")[1];
+            if (words[i].startsWith("create")) {
+                transaction.create(path, "created".getBytes(UTF_8));
+            } else {
+                transaction.setData(path, "set".getBytes(UTF_8));
+            }
+        }
+        transaction.commit();
     }
 
     private Object run(String[] words) throws Exception {
@@ -77,6 +102,7 @@ final class Holder {
                 client.getConnectionStateListenable().addListener((same, state) -> System.out.println(state));
                 client.start();
                 mutex = new FencedMutex(client, "/lock");
+                observer = new FencedLeader(client, "/lock");
                 stock = new InterProcessMutex(client, "/lock");
                 break;
             case "login":
@@ -90,9 +116,40 @@ final class Holder {
                 lease = mutex.lease();
                 return mutex.token();
             case "try":
-                return mutex.acquire(0, TimeUnit.SECONDS);
+                return mutex.acquire(seconds(words), TimeUnit.SECONDS);
+            case "interrupted-acquire":
+                Thread acquiring = Thread.currentThread();
+                new Timer(true).schedule(new TimerTask() {
+                    @Override
+                    public void run() {
+                        acquiring.interrupt();
+                    }
+                }, 2_000);
+                mutex.acquire();
+                break;
+            case "on-standing":
+                mutex.onStanding((same, standing) -> System.out.println("standing " + standing));
+                break;
+            case "standing":
+                return lease.standing();
+            case "commit":
+                commit(words);
+                break;
+            case "leader":
+                return observer.leader();
+            case "observe":
+                observer.observe(leader -> System.out.println("observed " + leader));
+                break;
+            case "latch":
+                latch = new LeaderLatch(client, "/lock", "latch");
+                latch.start();
+                latch.await();
+                return latch.getParticipants().iterator().next().getId();
+            case "unlatch":
+                latch.close();
+                break;
             case "try-stock":
-                return stock.acquire(0, TimeUnit.SECONDS);
+                return stock.acquire(seconds(words), TimeUnit.SECONDS);
             case "participants":
                 return mutex.isAcquiredInThisProcess() + " " + mutex.getParticipantNodes();
             case "revocable":
@@ -141,7 +198,7 @@ final class Holder {
                 }
                 break;
             case "close":
-                for (AutoCloseable each : new AutoCloseable[] {candidate, client, database}) {
+                for (AutoCloseable each : new AutoCloseable[] {candidate, observer, client, database}) {
                     if (each != null) {
                         each.close();
                     }

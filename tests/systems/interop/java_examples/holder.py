@@ -1,5 +1,6 @@
 """The Python end of Holder.java."""
 
+import re
 from urllib.parse import quote
 
 from tests.systems.interop.programs import Conversation
@@ -16,6 +17,11 @@ class Holder(Conversation):
     def result(self):
         self.wait_for("^= ")
         return self.heard[-1].removeprefix("= ")
+
+    def hears(self, line, since=0):
+        """Wait for a line from another thread, which may have come before a command's result."""
+        if line not in self.heard[since:]:
+            self.wait_for(f"^{re.escape(line)}$")
 
     def ask(self, *words):
         self.begin(*words)

@@ -35,6 +35,7 @@ USERS_POM = """
 IMPORTS = """
 import static org.junit.jupiter.api.Assertions.*;
 
+import java.io.Closeable;
 import java.sql.*;
 import org.apache.curator.framework.*;
 import org.apache.curator.retry.*;
@@ -66,10 +67,10 @@ def install_module(parts, directory):
     return jar
 
 
-def run_tests_on_znoded(parts, directory):
-    """Run the JUnit tests that start a znoded for each case, in a copy of java/. Return their report."""
+def run_tests_on_znoded(parts, directory, name):
+    """Run a class of JUnit tests that starts a znoded for each case, in a copy of java/. Return their report."""
     directory = _copy_module(directory)
-    _run_maven(parts, directory, "test", "-Dtest=InheritanceOnZnodedTest", PROGRAM_OPTION)
+    _run_maven(parts, directory, "test", f"-Dtest={name}", PROGRAM_OPTION)
     (report,) = directory.glob("target/surefire-reports/TEST-*.xml")
     return ElementTree.parse(report).getroot()
 

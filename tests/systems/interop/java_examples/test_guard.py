@@ -17,7 +17,7 @@ from tests.fencing.databases import NAMES, execute, only
 from tests.fencing.histories import assert_verdicts, every_setting
 from tests.systems.interop.java_examples.holder import LONG_MS, SHORT_MS, jdbc_url
 from tests.systems.interop.java_examples.module import property_of
-from tests.systems.interop.java_programs import MODULE_SOURCES, QUICK_JVM, compile_files
+from tests.systems.interop.java_programs import MODULE, MODULE_SOURCES, QUICK_JVM, compile_files
 from tests.systems.interop.programs import Conversation
 from znoded.fencing import FencingGuard, StaleToken
 from znoded.recipes import FencedLock
@@ -81,6 +81,10 @@ def test_the_jar_comes_with_sources_and_javadoc(jar):
         assert zipfile.Path(jar.with_stem(f"{jar.stem}-{kind}"), name).exists()
 
 
+def test_the_jar_has_the_licence(jar):
+    assert zipfile.Path(jar, "META-INF/LICENSE").read_bytes() == (MODULE.parent / "LICENSE").read_bytes()
+
+
 def test_the_guard_needs_no_library(parts, tmp_path):
     compile_files(parts, str(tmp_path), [MODULE_SOURCES / "FencingGuard.java"], tmp_path)
     assert (tmp_path / "znoded/FencingGuard.class").exists()
@@ -92,15 +96,17 @@ def test_the_pages_failover_test_passes_and_leaves_no_data(users_report):
 
 
 @BOTH
-def test_the_page_runs(users_report, database, znoded_server):
+def test_the_page_runs(users_report, database, client, znoded_server):
     java = ["java", *QUICK_JVM, "-cp", property_of(users_report, "surefire.test.class.path")]
     with closing(database.connect_plain()) as python:
         execute(python, "DROP TABLE fencing_tokens")
         execute(python, "ALTER TABLE account ADD id INT DEFAULT 1")
         with Conversation([*java, "Page", znoded_server.hosts, jdbc_url(database)]) as page:
+            page.wait_for("^the leader is host-1 ")
             page.wait_for("^epoch ")
         assert 0 < guard.highest(python, "accounts/1") < int(page.heard[-1].split()[1])
         assert execute(python, READ) == [(10,)]
+    assert client.get("/report")[0] == b"final"
 
 
 @BOTH

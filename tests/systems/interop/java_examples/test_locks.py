@@ -125,7 +125,7 @@ def test_it_answers_as_an_interprocessmutex_does(holder, client, znoded_server):
     holder.do("revocable")
     assert holder.ask("participants") == "false []"
     assert holder.ask("acquire").isdigit()
-    own, waiter = only_contender(client), client.create("/lock/0-lock-", sequence=True)
+    own, waiter = only_contender(client), client.create("/lock/0-lock-", ephemeral=True, sequence=True)
     assert holder.ask("participants") == f"true [{own}, {waiter}]"
     client.set(own, b"__REVOKE__")
     holder.wait_for("^revoked true$")
@@ -141,7 +141,7 @@ def test_a_missing_chroot_is_named_whatever_the_retry_policy(holder, client, zno
 
 def test_a_waiter_whose_lock_is_deleted_queues_again(holder, client, znoded_server):
     holder.do("connect", znoded_server.hosts, LONG_MS)
-    client.create("/lock/lock-", sequence=True, makepath=True)
+    client.create("/lock/lock-", ephemeral=True, sequence=True, makepath=True)
     holder.begin("acquire")
     wait_until(lambda: len(client.get_children("/lock")) == 4, "the waiter")
     with client.transaction() as transaction:
@@ -182,7 +182,7 @@ def test_the_znode_of_a_session_that_curator_gave_up_gives_no_token(holder, znod
 @CURATOR_CAN_GIVE_UP
 def test_a_waiter_queues_again_after_curator_gave_its_session_up(holder, client, znoded_server):
     holder.do("connect", znoded_server.hosts, SHORT_MS)
-    blocker = client.create("/lock/lock-", sequence=True, makepath=True)
+    blocker = client.create("/lock/lock-", ephemeral=True, sequence=True, makepath=True)
     holder.begin("acquire")
     wait_until(lambda: len(client.get_children("/lock")) == 4, "the waiter")
     abandoned = client.exists("/lock").pzxid
@@ -216,6 +216,7 @@ def test_a_leader_follows_python_returns_after_a_loss_and_resigns(holder, client
     assert election.leader() is None
 
 
-def test_the_junit_tests_on_znoded_pass(parts, tmp_path):
-    report = run_tests_on_znoded(parts, tmp_path)
+@pytest.mark.parametrize("name", ["InheritanceOnZnodedTest", "ClusterFaultsTest"])
+def test_the_junit_tests_on_znoded_pass(parts, tmp_path, name):
+    report = run_tests_on_znoded(parts, tmp_path, name)
     assert (int(report.get("tests")) > 0, report.get("skipped")) == (True, "0")

@@ -6,10 +6,10 @@ import static java.util.concurrent.TimeUnit.NANOSECONDS;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.ExecutionException;
 import java.util.concurrent.TimeoutException;
+import org.apache.curator.CuratorZookeeperClient;
 import org.apache.curator.RetryPolicy;
 import org.apache.curator.framework.CuratorFramework;
 import org.apache.zookeeper.KeeperException;
-import org.apache.zookeeper.ZooKeeper.States;
 
 /** One blocking call of the library. It retries through outages, and throws TimeoutException at its deadline. */
 final class Call implements Session.Waiter {
@@ -20,7 +20,7 @@ final class Call implements Session.Waiter {
 
     static final long NO_TIMEOUT = Long.MAX_VALUE;
 
-    private static final long CONNECTION_POLL_MS = 20;
+    private static final long RECONNECT_PAUSE_MS = 20;
 
     private final CuratorFramework client;
     private final RetryPolicy policy;
@@ -79,19 +79,32 @@ final class Call implements Session.Waiter {
         NANOSECONDS.sleep(Math.min(MILLISECONDS.toNanos(pauseMs), timeoutNs - elapsedNs()));
     }
 
-    /** Waits for a connection for up to the client's connection timeout, as Curator does before each try. */
+    /**
+     * Waits for a connection for up to the client's connection timeout, as Curator does before each try.
+     *
+     * <p>It keeps a request queued meanwhile: a server that requires a login says so only to a connection's first one.
+     */
     private Session connect() throws Exception {
-        long endNs = System.nanoTime() + MILLISECONDS.toNanos(client.getZookeeperClient().getConnectionTimeoutMs());
-        while (true) {
+        CuratorZookeeperClient connection = client.getZookeeperClient();
+        long endNs = System.nanoTime() + MILLISECONDS.toNanos(connection.getConnectionTimeoutMs());
+        for (; elapsedNs() < timeoutNs; sleep(RECONNECT_PAUSE_MS)) {
             Session session = Session.of(client);
-            States state = session.zooKeeper.getState();
-            if (elapsedNs() >= timeoutNs) {
-                throw new TimeoutException();
-            }
-            if (state.isConnected() || state == States.AUTH_FAILED || System.nanoTime() - endNs >= 0) {
+            try {
+                if (!connection.isConnected() || !session.isConnected()) {
+                    await(session.stat("/", null));
+                }
                 return session;
+            } catch (KeeperException.AuthFailedException refusal) {
+                throw refusal;
+            } catch (KeeperException failure) {
+                if (!Session.isUnanswered(failure)) {
+                    return session;
+                }
+                if (System.nanoTime() - endNs >= 0) {
+                    throw failure;
+                }
             }
-            sleep(CONNECTION_POLL_MS);
         }
+        throw new TimeoutException();
     }
 }

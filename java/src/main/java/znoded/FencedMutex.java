@@ -42,8 +42,9 @@ public final class FencedMutex extends InterProcessMutex {
         private static final long serialVersionUID = 1;
 
         LeaderLatchException(String path, String latch) {
-            super(path + " is in use by Curator's LeaderLatch (" + latch + "), which ignores znoded's locks and would"
-                    + " lead beside them; convert or stop all users of the latch, or use another path");
+            super(ZKPaths.makePath(path, latch) + ": Curator's LeaderLatch uses this path, and cannot share it safely"
+                    + " with a lock or election of znoded. Stop every LeaderLatch on this path first, or change those"
+                    + " programs to LeaderSelector");
         }
     }
 

@@ -14,8 +14,8 @@ import org.apache.zookeeper.Watcher;
 import org.apache.zookeeper.data.Stat;
 
 /**
- * One listing of a lock's path. Only ephemeral znodes and the lock-delay's placeholders contend: a persistent child is
- * another lock's path, whatever its name. A listing does not show which is which, so this reads Stats as it needs them.
+ * One listing of a lock's path. Only znodes whose Stat names a session contend: ephemeral ones, and the lock-delay's
+ * placeholders. A persistent child is another lock's path, whatever its name. The Stats are read as they are needed.
  */
 final class LockQueue {
     /** The ephemeralOwner that some servers show for a container. */
@@ -107,7 +107,7 @@ final class LockQueue {
 
     /** A znode that is gone counts too, since a placeholder that this listing lacks may have replaced it. */
     private boolean contends(String name) throws Exception {
-        Stat stat = QueueNames.isPlaceholder(name) ? null : waiter.await(stat(name));
+        Stat stat = waiter.await(stat(name));
         return stat == null || isEphemeral(stat);
     }
 

@@ -43,7 +43,7 @@ final class QueueNames {
     }
 
     /** Returns whether the znode blocks a lock during its lock-delay. */
-    static boolean isPlaceholder(String name) {
+    private static boolean isPlaceholder(String name) {
         return name.startsWith("kept-");
     }
 
@@ -53,6 +53,6 @@ final class QueueNames {
     }
 
     static boolean isLatch(String name) {
-        return LATCH.matcher(name).find();
+        return !isPlaceholder(name) && LATCH.matcher(name).find();
     }
 }

@@ -1,11 +1,16 @@
 package znoded.tests;
 
+import static org.junit.jupiter.api.Assertions.assertEquals;
+import static org.junit.jupiter.api.Assertions.assertThrows;
 import static org.junit.jupiter.api.Assertions.assertTrue;
 
+import java.util.Optional;
 import java.util.concurrent.BlockingQueue;
 import java.util.concurrent.LinkedBlockingQueue;
 import org.junit.jupiter.api.Test;
 import znoded.FencedLeader;
+import znoded.FencedLeader.Leader;
+import znoded.FencedMutex;
 import znoded.Lease;
 
 class FencedLeaderTest extends LocalServer {
@@ -25,6 +30,21 @@ class FencedLeaderTest extends LocalServer {
                 second.start();
             }
             assertTrue(epochs.take() > epoch);
+        }
+    }
+
+    @Test
+    void anObserverSeesEachLeaderAndCannotCampaign() throws Exception {
+        BlockingQueue<Optional<Leader>> seen = new LinkedBlockingQueue<>();
+        try (FencedLeader observer = new FencedLeader(connect(""), "/election")) {
+            assertThrows(IllegalStateException.class, observer::start);
+            observer.observe(seen::add);
+            assertEquals(Optional.empty(), seen.take());
+            FencedMutex mutex = new FencedMutex(connect(""), "/election", "first");
+            mutex.acquire();
+            assertEquals(Optional.of(new Leader("first", mutex.token())), seen.take());
+            mutex.release();
+            assertEquals(Optional.empty(), seen.take());
         }
     }
 

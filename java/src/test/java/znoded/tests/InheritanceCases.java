@@ -77,6 +77,16 @@ abstract class InheritanceCases extends LocalServer {
         assertAccess("r", login("guest"), tree(owner, "/app/locks"), 5);
     }
 
+    @Test
+    void aGuardedCreateInheritsAlsoFromAParentInItsTransaction() throws Exception {
+        protect("/app", entry("owner", Perms.ALL));
+        FencedMutex mutex = new FencedMutex(login("owner"), "/lock");
+        mutex.acquire();
+        mutex.lease().guarded().create("/app/a", new byte[0]).create("/app/a/b", new byte[0]).commit();
+        assertAccess("", connect(""), tree(login("owner"), "/app"), 3);
+        assertAccess("rw", login("owner"), tree(login("owner"), "/app"), 3);
+    }
+
     static CuratorFrameworkFactory.Builder as(String user) {
         return CuratorFrameworkFactory.builder().authorization("digest", (user + ":secret").getBytes(UTF_8));
     }
