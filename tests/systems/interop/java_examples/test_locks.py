@@ -95,9 +95,11 @@ def test_a_lost_lock_has_no_token_until_it_is_acquired_anew(holder, client, znod
     elif fault == "extra deleted":
         client.delete(f"/lock/{max(names)}")
     else:
-        client.delete("/lock", recursive=True)
-    for name in names if fault == "recreated" else ():
-        client.create(f"/lock/{name}", ephemeral=True, makepath=True)
+        with client.transaction() as transaction:
+            for name in names:
+                transaction.delete(f"/lock/{name}")
+                if fault == "recreated":
+                    transaction.create(f"/lock/{name}", ephemeral=True)
     for command in "token", "acquire", "lease-elsewhere":
         assert holder.ask(command).startswith("LostException")
     holder.do("release")

@@ -13,7 +13,7 @@ final class Acquisition {
     /** The time that the cluster gets to answer an acquire that does not wait, and at least gets for any other. */
     private static final long TRY_TIMEOUT_NS = SECONDS.toNanos(5);
     private static final long MIN_TIMEOUT_NS = SECONDS.toNanos(1);
-    private static final long LEAVE_TIMEOUT_MS = 1_000;
+    private static final long LEAVE_TIMEOUT_MS = 500;
 
     private final CuratorFramework client;
     private final String path;
@@ -45,16 +45,12 @@ final class Acquisition {
                         backoff.reset();
                         wakeup.await(waitNs - call.elapsedNs());
                     } else {
-                        contender.leave().await(LEAVE_TIMEOUT_MS);
                         return null;
                     }
                 } catch (FencedMutex.MissingChrootException incurable) {
                     throw incurable;
                 } catch (KeeperException.NoNodeException placeIsLost) {
                     leave();
-                } catch (FencedMutex.LeaderLatchException refusal) {
-                    contender.leave().await(LEAVE_TIMEOUT_MS);
-                    throw refusal;
                 }
             }
             return lease;
@@ -62,8 +58,8 @@ final class Acquisition {
             return null;
         } finally {
             wakeup.close();
-            if (lease == null) {
-                leave();
+            if (lease == null && contender != null) {
+                contender.leave().await(LEAVE_TIMEOUT_MS);
             }
         }
     }

@@ -1,5 +1,7 @@
 package znoded;
 
+import java.util.concurrent.CompletableFuture;
+import java.util.concurrent.CountDownLatch;
 import java.util.concurrent.Executor;
 import java.util.concurrent.Executors;
 import java.util.concurrent.ScheduledThreadPoolExecutor;
@@ -22,7 +24,18 @@ final class Background {
     private Background() {
     }
 
-    static Thread daemon(Runnable task, String name) {
+    /** Waits up to a second for a future to end in any way. An interrupt ends the wait, and stays set. */
+    static void awaitBriefly(CompletableFuture<?> future) {
+        CountDownLatch done = new CountDownLatch(1);
+        future.whenComplete((value, failure) -> done.countDown());
+        try {
+            done.await(1, TimeUnit.SECONDS);
+        } catch (InterruptedException interrupted) {
+            Thread.currentThread().interrupt();
+        }
+    }
+
+    private static Thread daemon(Runnable task, String name) {
         Thread thread = new Thread(task, name);
         thread.setDaemon(true);
         return thread;

@@ -90,12 +90,7 @@ public final class GuardedTransaction {
         lease.awaitSafe();
         CompletableFuture<List<OpResult>> reply = lease.holder.session.multi(operations);
         try {
-            Session.result(lease.await(reply));
-        } catch (InterruptedException interrupted) {
-            Thread.currentThread().interrupt();
-            throw new OutcomeUnknownException(interrupted);
-        } catch (Lease.LostException lost) {
-            throw new OutcomeUnknownException(lost);
+            Session.result(awaitOutcome(reply));
         } catch (KeeperException failure) {
             if (Session.isUnanswered(failure)) {
                 throw new OutcomeUnknownException(failure);
@@ -105,6 +100,24 @@ public final class GuardedTransaction {
                 lease.requireHeld();
             }
             throw Inheritance.explain(failure, failure.getPath(), acls.get(failure.getPath()));
+        }
+    }
+
+    /** Waits for the reply, and briefly beyond a loss: the event of a deleted znode comes just before the refusal. */
+    private <T> CompletableFuture<T> awaitOutcome(CompletableFuture<T> reply) throws OutcomeUnknownException {
+        try {
+            return lease.await(reply);
+        } catch (Lease.LostException | InterruptedException end) {
+            if (lease.holder.session.isConnected()) {
+                Background.awaitBriefly(reply);
+            }
+            if (end instanceof InterruptedException) {
+                Thread.currentThread().interrupt();
+            }
+            if (!reply.isDone()) {
+                throw new OutcomeUnknownException(end);
+            }
+            return reply;
         }
     }
 

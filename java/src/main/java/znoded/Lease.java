@@ -6,9 +6,7 @@ import static java.util.concurrent.TimeUnit.NANOSECONDS;
 import java.util.List;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.CopyOnWriteArrayList;
-import java.util.concurrent.ExecutionException;
 import java.util.concurrent.Future;
-import java.util.concurrent.TimeoutException;
 import java.util.function.BiConsumer;
 import org.apache.zookeeper.KeeperException;
 import org.apache.zookeeper.WatchedEvent;
@@ -52,8 +50,6 @@ public final class Lease {
     /** The pause after a probe that failed, and between looks at the clock while one is unanswered. */
     private static final long POLL_MS = 100;
     private static final long RELEASE_TIMEOUT_MS = 5_000;
-    /** How long the release of a lost lease waits for the callbacks, since the program may exit next. */
-    private static final long NOTIFY_TIMEOUT_MS = 1_000;
 
     final Contender holder;
     /** Completes at the loss or the release. Its actions must not block. */
@@ -198,20 +194,10 @@ public final class Lease {
             }
         }, Background.TIMER);
         removal.await(RELEASE_TIMEOUT_MS);
-        if (!wasHeld) {
-            awaitBriefly(callbacks());
+        if (!wasHeld) { // the program may exit next, before its callback hears of the loss
+            Background.awaitBriefly(callbacks());
         } else if (removal.foundLoss.getNow(false)) {
-            awaitBriefly(checked.thenCompose(done -> callbacks()));
-        }
-    }
-
-    private static void awaitBriefly(Future<?> callbacks) {
-        try {
-            callbacks.get(NOTIFY_TIMEOUT_MS, MILLISECONDS);
-        } catch (InterruptedException interrupted) {
-            Thread.currentThread().interrupt();
-        } catch (ExecutionException | TimeoutException unfinished) {
-            LOG.debug("releasing a lost lock before its callbacks have ended", unfinished);
+            Background.awaitBriefly(checked.thenCompose(done -> callbacks()));
         }
     }
 
@@ -273,7 +259,7 @@ public final class Lease {
         return failure == null;
     }
 
-    /** Goes on without watches after a refusal, whose cause may be a watch limit. Returns whether it did so now. */
+    /** Goes on without watches after a refusal, as by a watch limit or an ACL. Returns whether that begins now. */
     private boolean stopsWatching(Throwable failure) {
         boolean stops = mayWatch && !Session.isUnanswered(failure);
         mayWatch &= !stops;

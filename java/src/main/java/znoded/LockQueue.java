@@ -10,6 +10,7 @@ import java.util.Map;
 import java.util.concurrent.CompletableFuture;
 import org.apache.curator.utils.ZKPaths;
 import org.apache.zookeeper.KeeperException;
+import org.apache.zookeeper.KeeperException.NoAuthException;
 import org.apache.zookeeper.Watcher;
 import org.apache.zookeeper.data.Stat;
 
@@ -40,7 +41,8 @@ final class LockQueue {
         try {
             return new LockQueue(session, waiter, path, waiter.await(session.children(path, watcher)));
         } catch (KeeperException.NoNodeException missing) {
-            if (waiter.await(session.stat("/", null)) == null) {
+            // ZooKeeper refuses this for a chroot that exists, but is unreadable.
+            if (waiter.await(Session.recover(session.stat("/", null), NoAuthException.class, new Stat())) == null) {
                 throw new FencedMutex.MissingChrootException();
             }
             if (watcher != null && waiter.await(session.stat(path, watcher)) != null) {

@@ -7,6 +7,7 @@ import java.util.ArrayList;
 import java.util.Arrays;
 import java.util.List;
 import java.util.concurrent.CompletableFuture;
+import org.apache.zookeeper.KeeperException;
 import org.apache.zookeeper.Watcher;
 import org.apache.zookeeper.data.Stat;
 
@@ -23,20 +24,32 @@ final class Probe {
     private final List<CompletableFuture<Session.Znode>> znodes = new ArrayList<>();
     private final CompletableFuture<String> latch;
 
-    /** Sends the requests. An election's leader also looks for a LeaderLatch. {@code watcher} may be null. */
+    /**
+     * Sends the requests. An election's leader also looks for a LeaderLatch.
+     *
+     * @param watcher null to read only Stats, which neither a watch limit nor an ACL of znoded refuses
+     */
     Probe(Contender holder, Watcher watcher, boolean isElection) {
         this.holder = holder;
         Session session = holder.session;
         List<CompletableFuture<?>> replies = new ArrayList<>();
         replies.add(session.sync(holder.fullPath));
         for (String znode : holder.znodes()) {
-            znodes.add(Session.ifMissing(session.read(znode, watcher), null));
+            znodes.add(watcher != null
+                    ? Session.ifMissing(session.read(znode, watcher), null)
+                    : session.stat(znode, null).thenApply(stat -> new Session.Znode(null, stat)));
         }
-        latch = !isElection ? completedFuture(null) : Session.ifMissing(session.children(holder.fullPath, watcher)
-                .thenCompose(names -> LockQueue.findLatch(session, holder.fullPath, names)), null);
+        latch = isElection ? findLatch(watcher) : completedFuture(null);
         replies.addAll(znodes);
         replies.add(latch);
         reply = CompletableFuture.allOf(replies.toArray(new CompletableFuture<?>[0]));
+    }
+
+    /** A leader that may no longer list the path still has its lock. */
+    private CompletableFuture<String> findLatch(Watcher watcher) {
+        CompletableFuture<String> found = holder.session.children(holder.fullPath, watcher)
+                .thenCompose(names -> LockQueue.findLatch(holder.session, holder.fullPath, names));
+        return Session.recover(Session.ifMissing(found, null), KeeperException.NoAuthException.class, null);
     }
 
     /** Returns the czxid of the holder's znodes, or 0 if any is gone or is another one of the same name. */

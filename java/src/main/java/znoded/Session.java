@@ -145,8 +145,13 @@ final class Session {
 
     /** Replaces a reply's NoNodeException with a value. */
     static <T> CompletableFuture<T> ifMissing(CompletableFuture<T> reply, T value) {
+        return recover(reply, KeeperException.NoNodeException.class, value);
+    }
+
+    /** Replaces a reply's error of one kind with a value. */
+    static <T> CompletableFuture<T> recover(CompletableFuture<T> reply, Class<? extends Exception> error, T value) {
         return reply.exceptionally(failure -> {
-            if (cause(failure) instanceof KeeperException.NoNodeException) {
+            if (error.isInstance(cause(failure))) {
                 return value;
             }
             throw new CompletionException(cause(failure));
