@@ -178,7 +178,7 @@ def test_the_znode_of_a_session_that_curator_gave_up_gives_no_token(holder, znod
     holder.wait_for("^LOST$")
     znoded_server.start()
     holder.wait_for("^RECONNECTED$")
-    assert "its session has ended" in holder.ask("token")
+    assert holder.ask("token").startswith("LostException")
 
 
 @CURATOR_CAN_GIVE_UP
