@@ -81,7 +81,8 @@ def test_a_contender_that_may_not_be_deleted_is_reported(api, wish):
     answer = api.ask("lock/acquire", wish | {"timeout_ms": 0})
     assert outcome(answer) == {"code": "lock_timeout", "lock": "/l", "withdrawn": False}
     assert "lock/release" in answer[1]["error"]["action"]
-    assert interrupt(api, start(api, "lock/acquire", wish | {"contender": "b" * 32})) == {"code": "stopping"}
+    del wish["contender"]
+    assert interrupt(api, start(api, "lock/acquire", wish)) == {"code": "stopping"}
     assert len(queued(api)) == 3
 
 
@@ -110,7 +111,7 @@ def test_an_interrupted_acquire_claims_a_withdrawal_only_if_nothing_is_left(api,
     assert interrupt(api, send(api, "lock/acquire", wish)) == {"code": "stopping", "withdrawn": True}
     assert queued(api) == []
     key = api.done("lock/acquire", wish)["key"]
-    assert interrupt(api, send(api, "lock/acquire", wish)) == {"code": "stopping"}
+    assert interrupt(api, send(api, "lock/acquire", wish)) == {"code": "stopping", "withdrawn": False}
     assert queued(api) == [key]
 
 
@@ -227,6 +228,7 @@ def test_a_lost_waiter_names_its_lock(api, wish):
 def test_a_stop_waits_three_seconds_for_waiters_to_leave(api, wish, stall_s, waits):
     hold(api)
     api.pass_time(1)
+    del wish["contender"]
     client, stream = start(api, "lock/acquire", wish), start(api, "watch?key=/a")
     stopped = Deferred.fromCoroutine(api.site.stop())
     stall_log(api, stall_s)

@@ -81,8 +81,16 @@ def key(number, lock="/l"):
     return f"{lock}/{number:010}"
 
 
+def join(api, *ops):
+    """Make these puts ephemeral, in the one session of a test, and return their revision."""
+    if not hasattr(api, "contenders_session"):
+        api.contenders_session = api.session(40_000)
+    ops = [op | {"ephemeral": True} if op["op"] == "put" else op for op in ops]
+    return api.done("txn", {"session": api.contenders_session, "then": ops})["revision"]
+
+
 def fill(api, count, lock="/l"):
-    return write(api, *(put(key(number, lock), str(number), parents=True) for number in range(count)))
+    return join(api, *(put(key(number, lock), str(number), parents=True) for number in range(count)))
 
 
 @pytest.fixture
@@ -122,7 +130,7 @@ def test_a_kept_queue_reads_the_history_unless_a_new_look_is_less_work(api, pars
     for number, others, count in ((6, 0, 1), (7, 7, 1), (8, 9, 9)):
         for _ in range(others):
             api.put("/other")
-        api.put(key(number))
+        join(api, put(key(number)))
         assert not others or parsed(call="fence/check?token=1&") == 0, "the holder is still there"
         assert parsed() == count
 
@@ -138,7 +146,7 @@ def test_a_holder_that_was_deleted_and_created_again_has_a_new_token(api, parsed
     first = fill(api, 9)
     parsed()
     for op in (put("/other"), put("/other"), delete(key(0)), put(key(0))):
-        second = write(api, op)
+        second = join(api, op)
     fence = api.done(f"fence/check?lock=/l&token={first}")
     assert (fence["valid"], fence["holder"]) == (False, second)
 
@@ -184,23 +192,23 @@ def test_a_kept_queue_that_is_a_little_behind_answers_at_once(api, parsed):
     for behind in (1, 2, 3):
         parsed()
         for number in range(behind):
-            api.put(key(10 * behind + number))
+            join(api, put(key(10 * behind + number)))
         assert (api.site.locks.queues.now(b"/l") is not None) == (behind < 3)
 
 
 def test_a_kept_queue_does_not_trust_the_history_across_a_move(api, parsed):
     fill(api, 6)
     parsed()
-    api.member.tree.moves.put(b"l", Placement(history_zxid=api.put(key(6))))
+    api.member.tree.moves.put(b"l", Placement(history_zxid=join(api, put(key(6)))))
     assert parsed() == 7
-    api.put(key(7))
+    join(api, put(key(7)))
     assert parsed() == 1
 
 
 def test_a_contender_that_has_left_is_not_found_by_token_or_name(api, parsed):
     token = fill(api, 4)
     assert len(api.site.locks.queues.now(b"/l").find(token)) == 4
-    write(api, delete(key(1)), put("/l/name-0000000009"))
+    join(api, delete(key(1)), put("/l/name-0000000009"))
     queue = api.site.locks.queues.now(b"/l")
     assert queue.find(token) == [key(number).encode() for number in (0, 2, 3)]
     assert (queue.find(b"name"), queue.find(b"0000000001")) == ([b"/l/name-0000000009"], [])

@@ -474,8 +474,8 @@ def test_numbers_below_0_are_in_line_too(api: ApiHarness, session: str, other: s
 def test_the_nodes_of_one_revision_are_in_line_by_their_numbers(api: ApiHarness) -> None:
     """A dash in front of a number is the end of the name, and no sign."""
     api.put(LOCK)
-    ops = [{"op": "create", "key": f"{LOCK}/x-lock-", "value": "", "sequential": True}] * 2
-    results = api.done("txn", {"then": ops})["results"]
+    ops = [{"op": "create", "key": f"{LOCK}/x-lock-", "value": "", "sequential": True, "ephemeral": True}] * 2
+    results = api.done("txn", {"session": api.session(), "then": ops})["results"]
     line = info(api)
     assert [each["key"] for each in (line["holder"], *line["waiters"])] == [result["key"] for result in results]
 
@@ -543,7 +543,7 @@ def test_an_election_is_a_lock_with_an_epoch(api: ApiHarness, session: str, othe
 # ---- the end of the member
 
 
-def test_a_member_that_stops_has_nobody_left_in_line(api: ApiHarness, session: str, other: str) -> None:
+def test_a_member_that_stops_withdraws_a_waiter_that_cannot_retry(api: ApiHarness, session: str, other: str) -> None:
     token(acquire(api, session))
     waiting = acquire(api, other)
     stopped: Deferred[None] = Deferred.fromCoroutine(api.site.stop())
@@ -558,7 +558,8 @@ def pair_in_line(api: ApiHarness) -> tuple[list[str], int]:
     """The two znodes of a FencedLock that holds, and its token."""
     pair = [f"{LOCK}/fenced-x__lock__0000000000", f"{LOCK}/fenced-x__lock__lock-0000000001"]
     api.put(LOCK)
-    return pair, api.done("txn", {"then": [{"op": "put", "key": key, "value": ""} for key in pair]})["revision"]
+    creates = [{"op": "create", "key": key, "value": "", "ephemeral": True} for key in pair]
+    return pair, api.done("txn", {"session": api.session(40_000), "then": creates})["revision"]
 
 
 def test_a_contender_with_two_znodes_is_reported_once(api: ApiHarness) -> None:
@@ -724,3 +725,43 @@ def test_a_keep_alive_reports_the_keys_that_are_not_its_own(api: ApiHarness, ses
     assert api.done("session/keepalives", {"sessions": [session, other], "keys": keys})["missing"] == keys[2:]
     api.done("session/close", {"session": other})
     assert api.done("session/keepalives", {"sessions": [session, other], "keys": keys})["missing"] == keys[1:]
+
+
+@pytest.mark.parametrize("how", ["drain", "stop"])
+def test_a_named_waiter_keeps_its_place_when_its_member_stops(
+    api: ApiHarness, session: str, other: str, how: str
+) -> None:
+    token(acquire(api, session))
+    named, gone = (acquire(api, other, contender=contender(number)) for number in (1, 2))
+    gone.drop()
+    api.settle()
+    queue = children(api)
+    if how == "stop":
+        Deferred.fromCoroutine(api.site.stop())
+    else:
+        named.channel.close_when_answered()
+    api.settle()
+    error = named.answer()[1]["error"]
+    assert (error["code"], error["withdrawn"], children(api), len(queue)) == ("stopping", False, queue, 2)
+
+
+@pytest.mark.parametrize("name", ["4155550123", "kept-0000000000", "latch-0000000000"])
+def test_a_persistent_child_is_no_contender(api: ApiHarness, session: str, name: str) -> None:
+    api.put(f"{LOCK}/{name}")
+    assert info(api)["holder"] is None
+    held = token(acquire(api, session))
+    assert (info(api)["holder"]["token"], info(api)["waiting"]) == (held, 0)
+
+
+def test_a_path_with_a_latch_is_refused_and_a_retry_leaves_its_watch_alone(
+    api: ApiHarness, session: str, other: str
+) -> None:
+    token(acquire(api, session))
+    acquire(api, other, contender=contender(1))
+    latch = {"op": "create", "key": f"{LOCK}/_c_1-latch-", "value": "", "ephemeral": True, "sequential": True}
+    api.done("txn", {"session": session, "then": [latch]})
+    before = {path: api.member.tree.nodes[path] for path in children(api)}
+    new, retry = (acquire(api, other, contender=contender(number)).answer()[1]["error"] for number in (2, 1))
+    assert (new["code"], new.get("withdrawn")) == ("latch_conflict", None)
+    assert (retry["code"], retry["withdrawn"]) == ("latch_conflict", False)
+    assert {path: api.member.tree.nodes[path] for path in children(api)} == before

@@ -18,7 +18,7 @@ from znoded.api.reads import SLICE
 from znoded.cli.lock.locks import _queues
 from znoded.cli.subtree.tree_reader import Znode
 from znoded.config import parse
-from znoded.recipes.names import Queue, holder
+from znoded.recipes.names import Queue
 from znoded.tree.acl import SUPER, digest_id
 from znoded.tree.znode import parsed_stat
 
@@ -139,7 +139,7 @@ def test_a_semaphore_is_shown_only_to_those_who_may_list_its_waiters(member):
         ("a__rlock__lock- b__rlock__ b__rlock__lock- c__rlock__ d-lock-", "delayed holds - holds waits"),
         ("a__rlock__ b__lock__lock- c__rlock__", "holds delayed waits"),
         ("a__rlock__ kept-b__rlock__ c__lock__", "holds delayed waits"),
-        ("persistent- a__lock__", "holds waits"),
+        ("persistent- a__lock__", "- holds"),
         ("z-latch- a-latch-", "holds waits"),
     ],
 )
@@ -179,6 +179,6 @@ def test_every_view_of_a_queue_agrees(member, names, states, first):
     member.settle()
     assert [line["leader"] and line["leader"]["key"] for line in observer.lines()] == [leader]
 
-    queue = Queue(names)
+    queue = Queue(name for name in names if "persistent" not in name)
     assert [f"/l/{each.name}" for each in queue if each.can_hold and not queue.predecessor(each)] == holding
-    assert (holder(names) and f"/l/{holder(names).name}") == leader
+    assert next((f"/l/{each.name}" for each in queue.holders()), None) == leader

@@ -7,6 +7,7 @@ the server is read-only, and a proxy gives one answer to all requests of a kind.
 
 - No two holders that exclude each other are safe at once, and the server has the key of every safe holder.
 - Tokens rise, for holders, guarded writes and observers. A lock-delay passes before a lost lock goes to another.
+- An acquire keeps its timeout, unless its process is paused.
 - `on_standing` has always reported the current standing.
 - In a second in which it gets no lock, a process sends at most `MAX_REQUESTS` requests, and one of them at most
   `MAX_REPEATS` times, or `MAX_KEEP_ALIVES` for a keep-alive. Connection attempts and session creations cannot be
@@ -41,6 +42,7 @@ from tests.jute import factory
 from tests.server.harness import close
 from znoded.client import ApiError, Held, LockLost, Standing, Unavailable
 from znoded.client.keep_alives import BATCH_THRESHOLD
+from znoded.common.lock_rules import ANSWER_S, TRY_S
 from znoded.jute.ops import Op, Perm
 from znoded.jute.records import Acl, SetAclRequest
 from znoded.tree.memory import NO_LIMIT
@@ -53,7 +55,7 @@ FAULTS_S, MAX_FAULT_S, RECOVERY_S = 25, 10, 120
 #: The server's clock counts whole milliseconds.
 RESOLUTION_S = 0.002
 REFUSALS = (refusal("not_leader"), refusal("busy", 429), refusal("disk_full", 507), (502, b"<html>"))
-EXPECTED_ERRORS = {"lock_timeout", "lock_lost", "session_expired", "outcome_unknown", "disk_full"}
+EXPECTED_ERRORS = {"lock_timeout", "session_expired", "outcome_unknown", "disk_full"}
 EXPECTED_ERRORS |= {"no_auth", "quota_exceeded"}
 CLEANUPS = {"lock/release", "session/close"}
 REPEATABLE = {"lock/acquire", "session/keepalive", "session/keepalives", *CLEANUPS}
@@ -155,14 +157,20 @@ class Application:
             self.session = await self.client.session(rng.choice((4000, 6000, 30_000)), **options)
         lock = rng.choice(world.locks)
         is_shared = lock != ELECTION and rng.random() < 0.35
-        held = await (self.client.campaign if lock == ELECTION else self.client.lock)(
-            self.session,
-            lock,
-            timeout_s=rng.choice((0, 2, 20)) if world.has_faults else 30,
-            value=self.name.encode(),
-            shared=is_shared,
-            on_standing=lambda _held, standing: world.reported(holder, standing),
-        )
+        timeout_s = rng.choice((0, 2, 20)) if world.has_faults else 30
+        ends_s = world.now_s + max(timeout_s + ANSWER_S, TRY_S)
+        try:
+            held = await (self.client.campaign if lock == ELECTION else self.client.lock)(
+                self.session,
+                lock,
+                timeout_s=timeout_s,
+                value=self.name.encode(),
+                shared=is_shared,
+                on_standing=lambda _held, standing: world.reported(holder, standing),
+            )
+        finally:
+            ends_s = max(ends_s, self.process.paused_until_s) + RESOLUTION_S
+            world.require(world.now_s <= ends_s, f"{self.name} waits beyond its timeout of {timeout_s} s")
         holder = Holder(held, is_shared, self, world.now_s)
         try:
             world.granted(holder)

@@ -157,7 +157,7 @@ def test_patience_begins_with_the_first_failure() -> None:
     with pytest.raises(Unavailable):
         cell.result(client.call("get", {}))
     assert [len(member.requests) for member in cell.members] == [2, 1]
-    assert cell.clock.seconds() == pytest.approx(3 * RESPONSE_TIMEOUT_S, abs=1)
+    assert cell.clock.seconds() == pytest.approx(RESPONSE_TIMEOUT_S + 20, abs=1)
 
 
 def test_a_long_wait_for_a_lock_goes_on_at_another_member_for_what_is_left_of_it() -> None:
@@ -193,8 +193,12 @@ def test_a_wait_for_a_lock_that_is_over_is_repeated_without_a_wait() -> None:
     client = cell.client()
     session = session_of(cell, client)
     well.answers["lock/acquire"] = refused("lock_timeout")
+    locking = cell.start(client.lock(session, "/lock", timeout_s=1))
+    cell.let_pass(1.5)
+    for stream in list(silent.streams):
+        stream.deliver(b"HTTP/1.1 502 A\r\nContent-Length: 0\r\n\r\n")
     with pytest.raises(ApiError) as caught:
-        cell.result(client.lock(session, "/lock", timeout_s=1), 1 + RESPONSE_TIMEOUT_S + MAX_PAUSE_S)
+        cell.result(locking, 0.5)
     assert caught.value.code == "lock_timeout"
     assert [request.fields["timeout_ms"] for request in silent.requests_to("lock/acquire")] == [1000]
     assert [request.fields["timeout_ms"] for request in well.requests_to("lock/acquire")] == [0]

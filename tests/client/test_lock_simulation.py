@@ -1,8 +1,10 @@
 """A few seeds of the lock simulation, and planted bugs that it must find. `make fencing` runs many seeds."""
 
+from functools import partial
+
 import pytest
 
-from tests.client.lock_simulation import Violation, run, run_seeds
+from tests.client.lock_simulation import LockSimulation, Violation, run, run_seeds
 from tests.methods.mutants.planted.locks import CLIENT
 from tests.methods.mutants.planting import planted
 
@@ -29,7 +31,15 @@ def test_the_promises_of_locks_hold(seed):
 
 
 def test_the_contender_of_an_acquire_that_is_repeated_after_its_release_is_recognized():
-    assert run_seeds(1799430949, 1)["stale acquire"] == 1
+    class Repeating(LockSimulation):
+        def meddle(self, request):
+            if self.has_faults and request.path == "lock/acquire":
+                self.after(5, partial(self.repeat, request))
+            return super().meddle(request)
+
+    with Repeating(0) as simulation:
+        simulation.simulate()
+    assert "stale acquire" in {event for _, event, *_ in simulation.trace}
 
 
 def test_a_seed_always_gives_the_same_run():
@@ -42,7 +52,7 @@ def test_the_runs_reach_every_fault_and_outcome():
         *("pause", "cancel", "close", "partition", "outage", "crash", "delete_contender"),
         *("delete_parents", "deny", "fill_quota", "read_only", "stick", "no_auth", "quota_exceeded", "disk_full"),
         *("shared", "exclusive", "jeopardy", "safe", "lost", "taken from a holder at work", "guarded write"),
-        *("lock_timeout", "lock_lost", "session_expired", "Unavailable"),
+        *("lock_timeout", "session_expired", "Unavailable"),
     }
 
 

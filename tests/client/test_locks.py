@@ -6,7 +6,7 @@ import pytest
 
 from tests.client.loops import CANCELLED
 from tests.client.world import PRIVATE, SILENCE, in_turn, late, refusal, worlds
-from znoded.client import LockLost, Standing, Unavailable
+from znoded.client import ApiError, LockLost, Standing, Unavailable
 
 SAFE, JEOPARDY, LOST = Standing
 
@@ -135,7 +135,7 @@ def test_a_refused_acquire_is_withdrawn_unless_the_refusal_shows_that_nothing_is
         ([refusal("no_auth")], 0),
         ([refusal("lock_timeout", withdrawn=False)], 1),
         ([refusal("outcome_unknown"), refusal("no_auth")], 1),
-        *(([refusal("superseded"), refusal(code)], 0) for code in ("lock_timeout", "lock_lost", "session_expired")),
+        *(([refusal("superseded"), refusal(code)], 0) for code in ("lock_timeout", "session_expired")),
     ]:
         world.log.clear()
         world.answer("lock/acquire", in_turn(*answers))
@@ -191,7 +191,8 @@ def test_a_lock_that_is_granted_in_jeopardy_is_returned_only_after_a_confirmatio
         assert (task.result().standing, reports) == (SAFE, [])
         return
     if event == "deleted":
-        assert (task.outcome.status, task.outcome.code) == (409, "lock_lost")
+        assert [task.result().key] == world.queue() != [key]
+        return
     assert not world.queue()
     assert not any(session.held_keys)
 
@@ -231,13 +232,13 @@ def test_a_lock_that_is_released_during_a_keep_alive_stays_released(world):
 
 @pytest.mark.parametrize(
     ("options", "timeout_s", "ends_s"),
-    [({}, 60, 0), ({"survive_outage": True}, 1, 1), ({"survive_outage": True, "grace_s": 0}, 60, 2)],
+    [({}, 60, 0), ({"survive_outage": True}, 1, 2), ({"survive_outage": True, "grace_s": 0}, 60, 2)],
 )
 def test_a_wait_without_any_member_ends_with_the_patience_the_timeout_or_the_session(world, options, timeout_s, ends_s):
     session = world.session(4000, **options)
     world.answer("session/keepalive", SILENCE)
     world.members["c"].refuses_connections = True
-    with pytest.raises(Unavailable):
+    with pytest.raises(ApiError if timeout_s == 1 else Unavailable):
         world.result(world.new_client("c", patience_s=0).lock(session, "/lock", timeout_s=timeout_s), 3)
     assert world.now_s == pytest.approx(ends_s, abs=0.07)
     assert world.members["c"].connections <= 1 + 21 * ends_s

@@ -125,8 +125,8 @@ def test_clients_spread_over_the_members_and_leave_the_given_list_alone(world):
 
 def test_a_wait_for_a_lock_gets_no_new_patience_from_quick_refusals_or_after_its_time(world):
     session, client = world.session(40_000), world.new_client(patience_s=0.5)
-    for answer, timeout_s, within_s in [(refusal("busy"), 60, 1.5), (SILENCE, 1, 12.2)]:
+    for answer, timeout_s, within_s, error in [(refusal("busy"), 60, 1.5, Unavailable), (SILENCE, 1, 2.1, ApiError)]:
         world.answer("lock/acquire", answer)
-        with pytest.raises(Unavailable):
+        with pytest.raises(error):
             world.result(client.lock(session, "/lock", timeout_s=timeout_s), within_s)
         world.run(0.1)

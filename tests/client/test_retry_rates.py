@@ -110,7 +110,7 @@ def test_a_stream_that_lasted_is_reopened_soon(world):
         assert len(world.requests("watch")) == count
 
 
-@pytest.mark.parametrize("timeout_s", [0, 5])
+@pytest.mark.parametrize("timeout_s", [None, 25])
 def test_an_acquire_that_is_always_displaced_backs_off_and_says_why(world, caplog, timeout_s):
     session = world.session(40_000)
     world.answer("lock/acquire", refusal("superseded", 409))
@@ -125,8 +125,7 @@ def test_an_acquire_that_is_always_displaced_backs_off_and_says_why(world, caplo
 def test_an_acquire_without_patience_backs_off_in_an_outage(world):
     session = world.session(40_000, survive_outage=True)
     world.answer("lock/acquire", refusal("not_leader"))
-    with pytest.raises(Unavailable):
-        world.result(world.new_client(patience_s=0).lock(session, "/lock", timeout_s=20), 20.1)
+    assert world.refused(world.new_client(patience_s=0).lock(session, "/lock", timeout_s=19), 20.1) == "lock_timeout"
     assert len(world.requests("lock/acquire")) <= MAX_IN_20_S
 
 

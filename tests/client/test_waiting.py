@@ -47,13 +47,16 @@ def test_a_wait_without_a_timeout_ends_with_its_session(world):
     pytest.raises(Unavailable, world.result, waiter, 32)
 
 
-def test_only_a_waiter_without_a_timeout_queues_again_when_its_key_is_deleted(world):
+def test_a_waiter_queues_again_when_its_key_is_deleted_and_keeps_its_deadline(world):
     session = world.session()
     held = world.hold(session)
-    patient, hasty = (world.wait_for(session, timeout_s=each) for each in (None, 30))
+    patient, hasty = (world.wait_for(session, timeout_s=each) for each in (None, 3))
+    world.run(2)
     for key in world.queue()[1:]:
         world.delete(key)
-    assert world.refused(hasty) == "lock_lost"
+    world.run(0.5)
+    assert len(world.queue()) == 3
+    assert world.refused(hasty, 0.6) == "lock_timeout"
     world.run(0.2)
     assert (patient.is_done, len(world.queue())) == (False, 2)
     world.result(held.release())

@@ -306,3 +306,12 @@ def test_what_is_kept_does_not_depend_on_the_order_of_a_sessions_ephemerals(tree
     tree.raw.sessions[client.id].ephemerals = mine[::order]
     assert tree.expire(client) == 0
     assert not tree.raw.kept
+
+
+@pytest.mark.parametrize("level", [Level.ACCESS, Level.INHERITED_ACLS])
+def test_a_persistent_child_ahead_does_not_cancel_the_delay(tree: TreeHarness, lock: bytes, level: Level) -> None:
+    tree.raw.level, holder = level, tree.session(1)
+    holder.create(lock + b"/0000000000")
+    path = contend(holder, lock)
+    tree.expire(holder)
+    assert (kept(path) in tree.raw.nodes) == (level is Level.INHERITED_ACLS)

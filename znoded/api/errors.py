@@ -8,6 +8,7 @@ from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 
 from znoded.api.reads import history_errors
+from znoded.common.lock_queue import LATCH_CAUSE, LATCH_REMEDY
 from znoded.jute.errors import ErrorCode
 from znoded.net.http.errors import RouteError
 from znoded.tree.acl import READ
@@ -338,6 +339,11 @@ def lock_lost(lock: str) -> ApiError:
     message = "the contender's key was deleted while it waited for the lock"
     action = "Acquire again, with the same contender if you chose one; find out who writes to keys below the lock."
     return ApiError("lock_lost", 409, message, action, lock=lock)
+
+
+def latch_conflict(lock: str) -> ApiError:
+    """Return the error for an acquire on a path that Curator's LeaderLatch uses."""
+    return ApiError("latch_conflict", 409, LATCH_CAUSE, f"{LATCH_REMEDY}.", lock=lock)
 
 
 def slow_reader(revision: int, limit_bytes: int) -> ApiError:

@@ -290,11 +290,11 @@ class Client:
         shared: bool = False,
         on_standing: OnStanding | None = None,
     ) -> Held:
-        """Acquire a lock, waiting up to `timeout_s`. If cancelled, stop queueing for the lock.
+        """Acquire a lock, waiting up to `timeout_s`, also in an outage. If cancelled, stop queueing for the lock.
 
-        With `timeout_s=None` it waits as long as the session lives, and queues again if its key is deleted.
+        With `timeout_s=None` it waits as long as the session lives. A waiter whose key is deleted queues again.
         `shared` takes a read lock. `on_standing(held, standing)` is called when the lock becomes JEOPARDY (contact with
-        the cluster is lost), SAFE again, or LOST. Raises ApiError with lock_timeout if the lock was not free in time,
+        the cluster is lost), SAFE again, or LOST. Raises ApiError with lock_timeout if it did not get the lock in time,
         or with session_expired if the session may have expired. Also raises ValueError and ForkError.
         """
         wait_s = min(_seconds(timeout_s), FOREVER_S)
@@ -308,15 +308,8 @@ class Client:
         tries_first = self._connections.is_saturated and lock not in self._waiters
         waiters = self._waiters
         waiters[lock] += 1
-        retrier = Retrier(self.io, name=f"the acquire of {lock}")
         try:
-            while True:
-                try:
-                    return await acquire(self, session, fields, wait_s, tries_first, on_standing)
-                except ApiError as error:
-                    if error.code != "lock_lost" or wait_s < FOREVER_S:
-                        raise
-                    await retrier.pause(error)
+            return await acquire(self, session, fields, wait_s, tries_first, on_standing)
         finally:
             waiters[lock] -= 1
             if not waiters[lock]:
@@ -436,13 +429,15 @@ class Client:
         """
         patience_s = self.patience_s if timeout_s is ... else _seconds(timeout_s)
         retrier, origin = Retrier(self.io, patience_s, name=f"the stream {path}"), Origin()
+        if timeout_s is not ...:
+            retrier.begin()
         while True:
             origin.check("this stream", FORK_REMEDY)
             member, began_s = self._members[0], self.io.now_s()
             failure: Exception
             parameters = {**query, **({} if after is None else {"after": after})}
             try:
-                async with aclosing(self._stream(path, parameters)) as lines:
+                async with aclosing(self._stream(path, parameters, retrier.limit_s(STREAM_TIMEOUT_S))) as lines:
                     async for line in lines:
                         if line["type"] == "error":
                             raise ApiError(0, line["error"])
@@ -463,13 +458,18 @@ class Client:
                 retrier.reset()
             await self._fail_over(member, failure, retrier)
 
-    async def _stream(self, path: str, query: Mapping[str, object]) -> AsyncGenerator[Fields, None]:
-        """Yield the JSON lines of one streaming request. It always ends in ApiError, OSError or ProtocolError."""
-        with closing(await self._connections.open_stream(RESPONSE_TIMEOUT_S)) as call:
+    async def _stream(self, path: str, query: Mapping[str, object], start_s: float) -> AsyncGenerator[Fields, None]:
+        """Yield the JSON lines of one streaming request, whose response must begin within `start_s`.
+
+        It always ends in ApiError, OSError or ProtocolError.
+        """
+        ends_s = self.io.now_s() + start_s
+        with closing(await self._connections.open_stream(min(start_s, RESPONSE_TIMEOUT_S))) as call:
+            read_s = max(ends_s - self.io.now_s(), 0)
             call.send("GET", f"/v1/{path}?{urlencode(query)}", b"")
             lines, error_body = Lines(), b""
             while not call.is_done:
-                content = await self.io.within(STREAM_TIMEOUT_S, call.read())
+                content, read_s = await self.io.within(read_s, call.read()), STREAM_TIMEOUT_S
                 if call.status == 200:
                     for line in lines.feed(content):
                         yield line
@@ -510,11 +510,12 @@ class Client:
             member = min(self._members, key=failures.__getitem__) if within_s is not None else self._members[0]
             failure: Exception
             began_s = self.io.now_s()
+            attempt_s = retrier.limit_s(timeout_s)
             lane, queue_s = URGENT.get(path, REQUEST), None
             if wait_until_s is not None:
                 lane, queue_s = (WAIT, wait_until_s - began_s) if began_s < wait_until_s else (TRY, None)
             try:
-                opened = await self._connections.open(member, lane, timeout_s, queue_s)
+                opened = await self._connections.open(member, lane, attempt_s, queue_s)
             except (OSError, ProtocolError, TimeoutError) as error:
                 failures[member] += 1
                 await self._fail_over(member, error, retrier)
@@ -523,7 +524,7 @@ class Client:
                 continue
             call, queued_s = opened
             sent_s = self.io.now_s()
-            left_s = max(began_s + queued_s + timeout_s - sent_s, 0)
+            left_s = max(began_s + queued_s + attempt_s - sent_s, 0)
             if wait_until_s is not None:
                 wait_s = min(max(wait_until_s - sent_s, 0), FOREVER_S)
                 fields = {**fields, "timeout_ms": int(wait_s * 1000)}

@@ -13,7 +13,7 @@ from znoded.client.errors import ApiError, Unavailable
 from znoded.client.retries import Retrier
 from znoded.client.values import Fields, Item
 from znoded.common.forks import Origin
-from znoded.common.lock_queue import DELAY_ROOT, MAX_DELAY_MS, kept_names, parse_delay_ms
+from znoded.common.lock_queue import DELAY_ROOT, found_delay_ms, kept_names
 
 if TYPE_CHECKING:
     from znoded.client.calls import Call
@@ -39,10 +39,10 @@ class LockDelays:
         If there is a delay, `key` is remembered so that it can be ended early. Returns the maximum delay if the setting
         cannot be read, and 0 if `key` has been deleted. It retries until the cluster responds.
         """
-        delay_ms = MAX_DELAY_MS
+        delay_ms = found_delay_ms(None, is_readable=False)
         with suppress(ApiError):
             setting = await self._get(DELAY_ROOT.decode() + key.rpartition("/")[0])
-            delay_ms = parse_delay_ms(setting.value or b"") if setting else 0
+            delay_ms = found_delay_ms(setting.value if setting else None)
         with suppress(ApiError):
             if not delay_ms or not await self._get(key):
                 return 0

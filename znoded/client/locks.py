@@ -3,17 +3,20 @@
 from __future__ import annotations
 
 import logging
+import math
 import secrets
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Coroutine
+from contextlib import suppress
 from functools import partial
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Any, TypeVar
 
 from znoded.client.calls import MAX_ATTEMPTS_KEPT, Call
 from znoded.client.cleanup import Cleanup
 from znoded.client.errors import ApiError, LockLost, Unavailable
 from znoded.client.io import Signal
-from znoded.client.retries import Retrier
+from znoded.client.retries import Retrier, until_lost
 from znoded.client.values import Fields
+from znoded.common.lock_rules import ANSWER_S, limit_s, release_shows_loss
 from znoded.common.tenure import Standing
 
 if TYPE_CHECKING:
@@ -29,11 +32,17 @@ MAY_HAVE_EXPIRED = {
     "message": "the session may have expired, since no keep-alive was confirmed in time",
     "action": "Create a new session.",
 }
+NOT_CONFIRMED = {
+    "code": "lock_timeout",
+    "message": "timed out waiting for the lock, without an answer from the cluster",
+    "action": "Retry. This contender is withdrawn in the background.",
+}
 KEY_DELETED = {"code": "lock_lost", "message": "the contender's key was deleted", "action": "Acquire again."}
 #: The longest wait that a member accepts, over 30 years. It stands for a wait without a timeout.
 FOREVER_S = 1e9
 
 log = logging.getLogger("znoded.client")
+T = TypeVar("T")
 OnStanding = Callable[["Held", Standing], object]
 
 
@@ -59,12 +68,16 @@ class Held:
             return Standing.LOST
         return Standing.JEOPARDY if self.key in keys.unconfirmed else standing
 
-    async def wait_until_safe(self) -> bool:
-        """Wait while lost contact leaves the lock in doubt. Return True if it is still held, False if it is lost."""
-        while (standing := self.standing) is Standing.JEOPARDY:
+    async def wait_until_safe(self, timeout_s: float | None = None) -> bool:
+        """Wait while lost contact leaves the lock in doubt, for at most `timeout_s`. Return whether it is SAFE."""
+        with suppress(TimeoutError):
+            await _within(self._client, timeout_s, self._wait_while(Standing.JEOPARDY))
+        return self.standing is Standing.SAFE
+
+    async def _wait_while(self, *standings: Standing) -> None:
+        while self.standing in standings:
             self._changed = self._changed or self._client.io.signal()
             await self._changed.wait()
-        return standing is Standing.SAFE
 
     def check(self) -> None:
         """Raise LockLost if another client may hold the lock. Writes still need the fencing token, as this can race."""
@@ -95,20 +108,29 @@ class Held:
         """Make `txn` conditional on this lock still being held when the server applies it.
 
         After a release, the transaction's condition is false. After the session's end, the commit raises ApiError with
-        session_expired, even if nobody else can take the lock yet. Raises ValueError if `txn` has another session.
+        session_expired, even if nobody else can take the lock yet. If no member answers, the commit raises Unavailable
+        once the lock is lost. Raises ValueError if `txn` has another session.
         """
-        return txn.in_session(self.session).when_create_revision(self.key, "=", self.token)
+        txn.in_session(self.session)._send = partial(self._commit, txn._send)
+        return txn.when_create_revision(self.key, "=", self.token)
+
+    async def _commit(self, send: Callable[[Fields], Awaitable[Fields]], fields: Fields) -> Fields:
+        lost = partial(self._wait_while, Standing.SAFE, Standing.JEOPARDY)
+        try:
+            return await until_lost(self._client.io, partial(send, fields), lost)
+        except TimeoutError:
+            raise Unavailable(f"{self.lock} was lost before a member answered") from None
 
     async def release(self) -> bool:
         """Release the lock, and return whether it was still held. If it was lost, `on_standing` hears that.
 
-        The result is also False if the request was retried and its first try had already released the lock.
-        If this raises or is cancelled, the release continues in the background.
-        In a forked child it does nothing, and returns False.
+        The result is also False if the request was retried and its first try had already released the lock, or if
+        the session is lost before a member answers. Then, or if this raises or is cancelled, the release continues
+        in the background. In a forked child it does nothing, and returns False.
         """
         if self.session.origin.is_inherited:
             return False
-        was_safe = self.standing is Standing.SAFE
+        was_safe, was_lost = self.standing is Standing.SAFE, self.standing is Standing.LOST
         if not was_safe:
             self._report()
         on_standing = None if self._reported is Standing.LOST else self.on_standing
@@ -116,27 +138,33 @@ class Held:
         self.session.leave(self.key)
         request = partial(self._send_release, [], was_safe, on_standing)
         release = _clean_up(self._client, self.session, self.lock, request)
+        io = self._client.io
+        lost = partial(io.sleep, 0) if was_lost else self.session.ended.wait
         try:
-            return bool((await release.result())["released"])
+            return bool((await until_lost(io, release.result, lost))["released"])
+        except TimeoutError:
+            return False
         except ApiError as error:
             if error.code == "session_expired":
                 return False
             raise
 
     async def _send_release(self, sent: list[Call], was_safe: bool, on_standing: OnStanding | None) -> Fields:
-        """Send the release, and tell `on_standing` if the response shows that the lock had been lost unnoticed.
+        """Send the release, and tell `on_standing` if the response shows that the lock had been lost unnoticed."""
 
-        After a repeated request, only the expiry of a session that was in jeopardy shows that.
-        """
+        def on_missing(has_session_ended: bool) -> None:
+            if release_shows_loss(was_safe=was_safe, is_repeated=len(sent) != 1, has_session_ended=has_session_ended):
+                self._notify(on_standing, Standing.LOST)
+
         fields = {"session": self.session.secret, "lock": self.lock, "token": self.token}
         try:
             response = await self.session.lock_delays.free("lock/release", fields, [self.key], sent)
         except ApiError as error:
-            if error.code == "session_expired" and (len(sent) == 1 or not was_safe):
-                self._notify(on_standing, Standing.LOST)
+            if error.code == "session_expired":
+                on_missing(has_session_ended=True)
             raise
-        if not response["released"] and len(sent) == 1:
-            self._notify(on_standing, Standing.LOST)
+        if not response["released"]:
+            on_missing(has_session_ended=False)
         return response
 
     async def __aenter__(self) -> Held:
@@ -162,16 +190,44 @@ async def acquire(
 ) -> Held:
     """Send the lock request `fields`, and return the lock once it is held and the cluster is in contact.
 
-    Retries reuse one contender id, and so keep their queue position. With `tries_first`, begin with a non-blocking
-    attempt. On failure, leave the queue in the background.
+    The member ends the wait after `timeout_s`, and the client does if no member has. A contender whose key is deleted
+    queues again. With `tries_first`, begin with a non-blocking attempt.
     """
+    io, is_endless = client.io, timeout_s == FOREVER_S
+    deadline_s, is_patient = io.now_s() + timeout_s, session.survive_outage or is_endless
+    retrier = Retrier(io, name=f"the acquire of {fields['lock']}")
+
+    async def contend() -> Held:
+        while True:
+            try:
+                return await _contend(client, session, fields, deadline_s, is_patient, tries_first and timeout_s > 0)
+            except ApiError as error:
+                if error.code != "lock_lost":
+                    raise
+                await retrier.pause(error)
+
+    try:
+        held = await _within(client, None if is_endless else limit_s(timeout_s and timeout_s + ANSWER_S), contend())
+    except TimeoutError:
+        raise ApiError(409, {**NOT_CONFIRMED, "lock": fields["lock"]}) from None
+    held.on_standing = on_standing
+    return held
+
+
+async def _within(client: Client, timeout_s: float | None, work: Coroutine[Any, Any, T]) -> T:
+    """Await `work`. Cancel it and raise TimeoutError after `timeout_s`, unless that is None or infinite."""
+    return await (work if timeout_s is None or timeout_s == math.inf else client.io.within(max(timeout_s, 0), work))
+
+
+async def _contend(
+    client: Client, session: Session, fields: Fields, deadline_s: float, is_patient: bool, tries_first: bool
+) -> Held:
+    """Queue as one contender, whose retries keep its place. On failure, leave the queue in the background."""
     fields = {**fields, "contender": secrets.token_hex(16)}
-    deadline_s = client.io.now_s() + timeout_s
-    is_patient = session.survive_outage or timeout_s == FOREVER_S
     sent: list[Call] = []
     response: Fields | None = None
     try:
-        if tries_first and timeout_s:
+        if tries_first:
             try:
                 response = await _request_lock(client, session, fields, client.io.now_s(), is_patient, sent)
             except ApiError as error:
@@ -190,7 +246,6 @@ async def acquire(
         if sent and not has_left and not session.origin.is_inherited:
             _clean_up(client, session, fields["lock"], partial(_withdraw, client, session, fields, sent))
         raise
-    held.on_standing = on_standing
     return held
 
 
@@ -224,9 +279,9 @@ async def _request_lock(
                 raise
             await retrier.pause(error)
         except Unavailable as error:
-            if not is_patient or session.is_lost or client.io.now_s() >= deadline_s:
+            if not is_patient or session.is_lost:
                 raise
-            await retrier.pause(error, min(deadline_s, session.ends_s))
+            await retrier.pause(error, session.ends_s)
 
 
 async def _withdraw(client: Client, session: Session, fields: Fields, sent: list[Call]) -> Fields:

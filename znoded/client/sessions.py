@@ -68,6 +68,8 @@ class Session:
         self.origin = Origin()
         #: Callbacks that run once if the session is lost. Other clients may then hold its locks.
         self.on_lost: list[Callable[[], None]] = []
+        #: Set once the session is lost or closed.
+        self.ended = client.io.signal()
         self._stop_watching = client.io.spawn(self._report_jeopardy())
         self._stop = client.io.spawn(self._keep_alive(asked_s))
 
@@ -128,6 +130,7 @@ class Session:
             except Exception:
                 log.exception("on_lost failed for the session %s", self.id)
         self.held_keys.mark_unconfirmed()
+        self.ended.set()
 
     def _close(self) -> Cleanup:
         """Start closing the session in the background. The cluster may have it even if the client counts it as lost."""

@@ -5,11 +5,12 @@ await Txn(client).when_version("/a", "=", 3).set("/a", b"x").otherwise().get("/a
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Awaitable, Callable, Mapping, Sequence
 from dataclasses import dataclass
+from functools import partial
 from typing import TYPE_CHECKING, Any, Self
 
-from znoded.client.values import Item, encoded
+from znoded.client.values import Fields, Item, encoded
 
 if TYPE_CHECKING:
     from znoded.client.client import Client
@@ -32,12 +33,13 @@ class Txn:
 
     def __init__(self, client: Client, session: Session | None = None) -> None:
         """Create an empty transaction. A `session` owns the ephemeral keys it creates, and must be alive at commit."""
-        self._client = client
         self._session = session
         self._compares: list[dict[str, Any]] = []
         self._then: list[dict[str, Any]] = []
         self._else: list[dict[str, Any]] = []
         self._ops = self._then
+        #: Sends the request. A lock that guards the transaction wraps it, to stop waiting at its loss.
+        self._send: Callable[[Fields], Awaitable[Fields]] = partial(client.call, "txn", is_repeatable=False)
 
     def in_session(self, session: Session) -> Self:
         """Bind the transaction to `session`, so it fails if that has ended. Raises ValueError if bound to another."""
@@ -130,6 +132,6 @@ class Txn:
         if self._session is not None:
             self._session.require_own()
             fields["session"] = self._session.secret
-        response = await self._client.call("txn", fields, is_repeatable=False)
+        response = await self._send(fields)
         results = tuple((each["key"], each["item"] and Item.of(each["item"])) for each in response["results"])
         return Committed(response["succeeded"], results, response["revision"])

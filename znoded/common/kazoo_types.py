@@ -97,6 +97,7 @@ class KazooLike(Protocol):
     _call: Callable[[object, AsyncResult[Any]], object]
     _connection: Any
     _data_watchers: dict[str, set[Watcher]]
+    _child_watchers: dict[str, set[Watcher]]
     _live: Any
     _pending: deque[tuple[object, object, int]]
     _queue: deque[tuple[object, object]]

@@ -1,7 +1,9 @@
 """Names and orders the znodes under a lock, and decides which hold it. The server and the libraries share this.
 
-Only names count, since a client that lists the queue sees nothing else. Every child whose name ends in a sequence
-number is queued, whatever made it. A writer waits for every znode before it, and a reader for the writers among them.
+Every ephemeral child whose name ends in a sequence number is queued, whatever made it, and so is a lock-delay's
+placeholder, whose Stat still names its session. A persistent child, such as the path of a nested lock, never is. This
+module sees only names, so its callers leave those out. A writer waits for every znode before it, and a reader for the
+writers among them.
 
 Other libraries recognize only their own names, so a client's contender creates three znodes in one transaction. They
 have consecutive sequence numbers and the same czxid. The first stands for the contender, and the others are extra:
@@ -17,6 +19,10 @@ The server can put the number anywhere, so a contender of the HTTP API is one zn
 places. Curator's mutex sorts a name without `lock-` by its beginning:
 
     0000000007-ID__WRIT__0000000007__lock__0000000007
+
+Curator's LeaderLatch sorts a client's contender after its own znodes, and so leads beside it. It does queue behind a
+contender of the HTTP API, but passes a lock-delay, and stops watching a znode that a retry takes over. So every acquire
+refuses a path that has a latch.
 """
 
 from __future__ import annotations
@@ -39,6 +45,10 @@ MAX_DELAY_MS = 60_000
 _MAX_DELAY_DIGITS = len(str(MAX_DELAY_MS))
 #: Begins the names of our contenders' znodes.
 FENCED = "fenced-"
+#: Why a path with a latch is refused, and the way out.
+LATCH_CAUSE = "Curator's LeaderLatch uses this path, and cannot share it safely with a lock or election of znoded"
+LATCH_REMEDY = "Stop every LeaderLatch on this path first, or change those programs to LeaderSelector"
+_LATCH = re.compile(rb"latch--?[0-9]{9,10}\Z")
 #: What follows a contender's id in the names of its znodes, for an exclusive lock and for a shared one.
 _MARKERS = (("__lock__", "__lock__lock-", "__lock__WRIT__"), ("__rlock__", "__rlock__lock-", "__rlock__READ__"))
 #: Finds the marker of an extra znode.
@@ -104,6 +114,11 @@ def parse_delay_ms(text: bytes) -> int:
     return min(int(digits or b"0"), MAX_DELAY_MS) if len(digits) <= _MAX_DELAY_DIGITS else MAX_DELAY_MS
 
 
+def found_delay_ms(setting: bytes | None, *, is_readable: bool = True) -> int:
+    """Return the lock-delay that a client observes: none without a `setting`, and the longest if it cannot read it."""
+    return parse_delay_ms(setting or b"") if is_readable else MAX_DELAY_MS
+
+
 def sequence_of(path: bytes) -> int | None:
     """Return the sequence number at the end of a path, or None if there is none."""
     found = _SEQUENCE.search(path[-_MAX_SEQUENCE_BYTES:])
@@ -119,6 +134,11 @@ def is_shared(path: bytes) -> bool:
     """Return whether `path` names a read lock of Kazoo, znoded or Curator. All replicas must use the same rule."""
     name = path.rpartition(b"/")[2]
     return b"__rlock__" in name or b"__READ__" in name
+
+
+def is_latch(name: bytes) -> bool:
+    """Return whether `name` is that of a Curator LeaderLatch's znode, and not of its placeholder in a lock-delay."""
+    return bool(_LATCH.search(name[-_NAME_END_BYTES:])) and not name.startswith(KEPT)
 
 
 def recipe_of(path: bytes) -> str | None:
@@ -140,6 +160,7 @@ class Contender(NamedTuple):
     can_hold: bool
     #: The revision that created it; 0 where only names are known.
     token: int
+    is_latch: bool = False
 
     @property
     def name(self) -> str:
@@ -158,7 +179,8 @@ def parse(path: bytes, token: int = 0) -> Contender | None:
     if not (found := _parse_name_end(name[-_NAME_END_BYTES:])):
         return None
     position, shares, is_extra = found
-    return Contender(position, path, shares, is_extra, not is_extra and not name.startswith(KEPT), token)
+    can_hold = not is_extra and not name.startswith(KEPT)
+    return Contender(position, path, shares, is_extra, can_hold, token, b"latch-" in name and is_latch(name))
 
 
 @lru_cache(_CACHED_NAMES)
@@ -177,12 +199,15 @@ class LockQueue:
         self._writers = [each for each in contenders if not each.is_shared]
         #: The number of holders and waiters, without extra znodes and placeholders.
         self.count: int = sum(map(attrgetter("can_hold"), contenders))
+        #: The number of znodes of Curator's LeaderLatch.
+        self.latch_count: int = sum(map(attrgetter("is_latch"), contenders))
 
     def change(self, contender: Contender, is_created: bool) -> None:
         """Add `contender` if `is_created`; otherwise remove it if present."""
         if not is_created and contender not in self:
             return
         self.count += contender.can_hold if is_created else -contender.can_hold
+        self.latch_count += contender.is_latch if is_created else -contender.is_latch
         for contenders in (self._all,) if contender.is_shared else (self._all, self._writers):
             if is_created:
                 insort(contenders, contender)

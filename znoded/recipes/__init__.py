@@ -15,7 +15,7 @@ from znoded.common.tenure import Standing
 from znoded.recipes.cached_config import CachedConfig
 from znoded.recipes.discovery import Discovery
 from znoded.recipes.election import FencedElection, Leader
-from znoded.recipes.errors import AcquireCancelled, AcquireTimeout, LeaseLost, SessionTimeoutUnknown
+from znoded.recipes.errors import AcquireCancelled, AcquireTimeout, LatchConflict, LeaseLost, SessionTimeoutUnknown
 from znoded.recipes.guarded import GuardedTransaction
 from znoded.recipes.lease import Lease
 from znoded.recipes.lock import FencedLock, FencedReadLock, FencedWriteLock
@@ -34,6 +34,7 @@ __all__ = [
     "ForkError",
     "GuardedTransaction",
     "Instance",
+    "LatchConflict",
     "Leader",
     "Lease",
     "LeaseLost",

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import logging
 import uuid
+from collections.abc import Iterable
 from contextlib import suppress
 from dataclasses import dataclass
 from typing import Any
@@ -11,6 +12,7 @@ from typing import Any
 from kazoo.exceptions import (
     ConnectionClosedError,
     ConnectionLoss,
+    KazooException,
     NoAuthError,
     NodeExistsError,
     NoNodeError,
@@ -22,28 +24,29 @@ from kazoo.exceptions import (
 from znoded.common.acl_rule import Use
 from znoded.common.acls import Acl
 from znoded.common.lock_queue import Contender, name_prefixes
+from znoded.common.lock_rules import ANSWER_S, TRY_S, limit_s
 from znoded.common.tenure import Tenure
 from znoded.recipes.clock import Clock, Event
 from znoded.recipes.connection import Connection, cap_backoff, per_client
-from znoded.recipes.dispatcher import Dispatcher, Reply, Send
-from znoded.recipes.errors import AcquireCancelled, AcquireTimeout, ChrootDenied, PathUnavailable
+from znoded.recipes.dispatcher import POLL_S, Dispatcher, Reply, Send
+from znoded.recipes.errors import AcquireCancelled, AcquireTimeout, ChrootDenied, LatchConflict, PathUnavailable
 from znoded.recipes.inheritance import Inheritance
 from znoded.recipes.keeper import CONFIRMATIONS
 from znoded.recipes.lease import Lease, OnStanding
 from znoded.recipes.listings import Listings
-from znoded.recipes.names import own
+from znoded.recipes.names import Queue, own, persistent
 from znoded.recipes.removal import remove_in_background
 from znoded.recipes.retry import MAX_FAILURES, Retry
 from znoded.recipes.session import UNANSWERED, SessionTimeout
 from znoded.recipes.wakeups import Wakeups
 from znoded.recipes.watching import Watching
 
-#: How long a failed attempt waits for its znodes to be deleted. After that, the deletion continues in the background.
-CLEANUP_TIMEOUT_S = 1.0
 #: The longest pause before a failed try is repeated, and before a predecessor that keeps changing is watched again.
 MAX_RETRY_PAUSE_S, MAX_WATCH_PAUSE_S = 2.0, 0.25
 #: A listing of the queue is recent for this long.
 RECENT_S = 0.1
+#: The most round trips that the query of the session timeout takes, on its two connections.
+QUERY_ANSWERS = 5
 
 log = logging.getLogger("znoded.recipes")
 
@@ -60,6 +63,8 @@ class LockSpec:
     clock: Clock
     handover_s: float
     survive_outage: bool
+    #: Whether the holder gives up its lease when a Curator LeaderLatch appears on the path.
+    watches_latches: bool
 
 
 class _ContenderLost(Exception):
@@ -79,8 +84,8 @@ class Attempt:
         self._dispatcher = per_client(self._client, Dispatcher)
         per_client(self._client, cap_backoff)
         self._timeout_s = timeout_s
-        self._ends_s = None if timeout_s is None else spec.clock.now_s() + timeout_s
-        self._waits = waits
+        self._ends_s = None if timeout_s is None else spec.clock.now_s() + limit_s(timeout_s)
+        self._waits = waits and timeout_s != 0
         self._wake: Event = self._client.handler.event_object()
         self._wakeups = per_client(self._client, Wakeups)
         self._is_cancelled = False
@@ -93,6 +98,11 @@ class Attempt:
         self._needs_handover = False
         #: Why this contender has not joined the queue, while it waits for its chroot.
         self._unavailable: PathUnavailable | None = None
+        #: The children of the lock's path that are known to be persistent, and so no contenders.
+        self._persistent: set[str] = set()
+        self._is_over = self._has_failed = False
+        #: Whether the server had not answered when the attempt failed, so that nothing more should wait for it.
+        self.is_unanswered = False
 
     def cancel(self) -> None:
         """Make `run` raise AcquireCancelled, unless the lock is already acquired."""
@@ -108,15 +118,29 @@ class Attempt:
             # Start the dispatcher's thread now and keep it alive. If `submit` failed to start the thread, its request
             # would stay queued and be sent later.
             with (
-                self._dispatcher.after_each_loss(lambda: None),
+                self._dispatcher.after_each_loss(self._look_for_refusal),
                 self._wakeups.registered(self._wake),
                 self._inheritance.explaining(self._spec.path),
             ):
+                self._look_for_refusal()
                 lease = self._contend()
             return lease
+        except KazooException as error:
+            if refusal := self._recipe_connection.refusal:
+                raise refusal from error
+            raise
         finally:
+            self._is_over = True
             if lease is None and (is_gone := self._leave()):
-                self._spec.clock.wait(is_gone, CLEANUP_TIMEOUT_S if self._client.connected else 0.0)
+                self._spec.clock.wait(is_gone, ANSWER_S if self._client.connected else 0.0)
+                self.is_unanswered = not is_gone.is_set()
+
+    def _look_for_refusal(self, _timer: object = None) -> None:
+        """While the client is disconnected, poll for a refused login or handshake, of which Kazoo tells no listener."""
+        if self._recipe_connection.refusal:
+            self._wakeups.wake(self._wake)
+        elif not (self._client.connected or self._is_over):
+            self._dispatcher.after(POLL_S).then(self._look_for_refusal)
 
     def _contend(self) -> Lease | None:
         retry = Retry(max_s=MAX_RETRY_PAUSE_S)
@@ -126,7 +150,7 @@ class Attempt:
             except ConnectionClosedError:  # a subclass of SessionExpiredError, but no new session will follow
                 raise
             except (*UNANSWERED, SessionExpiredError, NoNodeError, _ContenderLost) as error:
-                pause_s = retry.pause_s()
+                pause_s, self._has_failed = retry.pause_s(), True
                 if isinstance(error, PathUnavailable):  # a deployment may be about to create the chroot
                     self._unavailable = error
                     if self._ends_s is None and retry.failures >= MAX_FAILURES:
@@ -149,9 +173,10 @@ class Attempt:
     def _acquire_in_session(self) -> Lease | None:
         spec = self._spec
         session = self._join_queue()
-        self._unavailable = None
+        self._unavailable, self._persistent = None, set()
         if not self._client.connected:  # the timeout query would fail at once, but a listing waits for a connection
             self._await(per_client(self._client, Listings).fetch(spec.path))
+        self._allow_for(QUERY_ANSWERS)
         self._await(per_client(self._client, SessionTimeout).fetch())  # to fail before a long wait, not after it
         retry, watched = Retry(max_s=MAX_WATCH_PAUSE_S), None
         while True:
@@ -159,22 +184,53 @@ class Attempt:
             queue = self._await(per_client(self._client, Listings).fetch(spec.path))
             if not all(each.name in queue.names for each in self._znodes):
                 raise _ContenderLost
-            ahead = queue.predecessor(self._znodes[0])
+            ahead = self._predecessor(queue)
             del queue  # thousands of waiters must not keep a listing each
             if ahead is None and not self._needs_handover:
                 return self._lease(session, listed_s)
             if ahead is None:
                 self._await_handover()
             elif self._waits:
-                self._needs_handover = spec.handover_s > 0
                 if ahead == watched:  # the queue has not moved
                     self._await(self._dispatcher.after(retry.pause_s()))
                 else:
                     retry.reset()
                 watched = ahead
+                needed_handover, self._needs_handover = self._needs_handover, spec.handover_s > 0
                 self._await_end_of(ahead, session)
-            else:
+                if ahead in self._persistent:
+                    self._needs_handover = needed_handover
+            elif not self._find_persistent([ahead]):
                 return None
+
+    def _predecessor(self, queue: Queue) -> str | None:
+        """Return the name of the znode that this contender must wait for, if any. Raises LatchConflict.
+
+        Names do not show which children are persistent. The wait for the predecessor does, at no cost. After it has
+        found one, all other children are checked at once, since a path may have thousands of nested locks.
+        """
+        mine = self._znodes[0]
+        if self._persistent:
+            self._find_persistent(each.name for each in queue if each.blocks(mine))
+        if queue.latch_count:
+            self._find_persistent(each.name for each in queue if each.is_latch)
+        if self._persistent:
+            queue = Queue(queue.names.difference(self._persistent), queue)
+        if queue.latch_count:
+            raise LatchConflict(self._spec.path)
+        return queue.predecessor(mine)
+
+    def _find_persistent(self, names: Iterable[str]) -> bool:
+        """Note which of the children `names` are persistent, and return whether any is."""
+
+        def results(send: Send) -> list[Any]:
+            self._await(reply := self._dispatcher.submit(send))
+            return reply.values
+
+        unknown = [name for name in names if name not in self._persistent]
+        found = persistent(self._client, self._spec.path, unknown, results)
+        self._persistent |= found
+        return bool(found)
 
     def _lease(self, session: int | None, listed_s: float) -> Lease:
         """Confirm that this contender's znodes still exist, and return a lease timed from the request that showed it.
@@ -210,6 +266,7 @@ class Attempt:
             spec.on_standing,
             spec.clock,
             self._acl,
+            spec.watches_latches,
         )
 
     def _join_queue(self) -> int | None:
@@ -290,7 +347,10 @@ class Attempt:
     # ---- waiting
 
     def _await_end_of(self, name: str, session: int | None) -> None:
-        """Wait until the queued znode `name` changes or is deleted, or `session` ends. The wait survives reconnects."""
+        """Wait until the queued znode `name` changes or is deleted, or `session` ends. The wait survives reconnects.
+
+        It also ends if the znode turns out to be persistent.
+        """
         watcher, node = per_client(self._client, Watching), f"{self._spec.path}/{name}"
         changed, latest = Reply(), Reply()
 
@@ -303,12 +363,19 @@ class Attempt:
         def on_reply(reply: Reply) -> None:
             if reply.error or reply.session != session:
                 changed.finish([None], reply.error or _ContenderLost())
+            elif not reply.result()[1].ephemeralOwner:
+                changed.finish([name])
 
         with watcher.listening(lambda _event: changed.finish([None]), name), self._dispatcher.after_each_loss(watch):
             try:
                 watch()
-                with suppress(NoNodeError):
-                    self._await(changed)
+                if self._await(changed):
+                    self._persistent.add(name)
+            except NoNodeError:
+                pass
+            except NoAuthError:  # a nested lock may have an ACL of its own
+                if not self._find_persistent([name]):
+                    raise
             finally:
                 self._dispatcher.withdraw(latest)
 
@@ -330,18 +397,27 @@ class Attempt:
             while not reply.is_done:
                 self._wait()
         except BaseException:
+            self.is_unanswered = True
             if self._dispatcher.withdraw(reply) and reply is self._create:
                 self._create = None
             raise
+        self._allow_for(1)
         self._recipe_connection.origin.check("this acquire")  # greenlets survive a fork
         return reply.result()
 
+    def _allow_for(self, answers: int) -> None:
+        """With a timeout of 0, give the first try time for so many more answers, since a cluster may be slow."""
+        if self._timeout_s == 0 and not self._has_failed:
+            self._ends_s = self._spec.clock.now_s() + answers * TRY_S
+
     def _wait(self, max_s: float | None = None) -> None:
-        """Sleep until the next wake-up, for at most `max_s`. Raises AcquireTimeout or AcquireCancelled."""
+        """Sleep until the next wake-up, for at most `max_s`. Raises AcquireTimeout, AcquireCancelled or a refusal."""
         clock = self._spec.clock
         remaining_s = None if self._ends_s is None else self._ends_s - clock.now_s()
         if self._is_cancelled:
             raise AcquireCancelled(f"waiting for {self._spec.path} was cancelled")
+        if refusal := self._recipe_connection.refusal:
+            raise refusal
         if remaining_s is not None and remaining_s <= 0:
             message = f"timed out after {self._timeout_s} s waiting for {self._spec.path}"
             if self._unavailable:

@@ -8,7 +8,7 @@ from contextlib import closing
 from functools import partial
 from typing import Any, NamedTuple, TypeVar
 
-from kazoo.exceptions import ConnectionClosedError, ConnectionLoss, NoNodeError, SessionExpiredError
+from kazoo.exceptions import ConnectionClosedError, ConnectionLoss, NoAuthError, NoNodeError, SessionExpiredError
 from kazoo.protocol.paths import normpath
 
 from znoded.common.kazoo_types import KazooLike
@@ -19,7 +19,7 @@ from znoded.recipes.errors import AcquireCancelled
 from znoded.recipes.follower import Follower
 from znoded.recipes.lease import Lease, OnStanding
 from znoded.recipes.lock import FencedLock
-from znoded.recipes.names import holder
+from znoded.recipes.names import Queue, persistent
 from znoded.recipes.retry import MAX_FAILURES, Retry
 
 T = TypeVar("T")
@@ -34,10 +34,16 @@ class Leader(NamedTuple):
     epoch: int
 
 
+class _Candidacy(FencedLock):
+    """The lock of an election."""
+
+    _watches_latches = True
+
+
 class FencedElection:
     """Elects one leader at a time among the candidates at `path`, including those that use Kazoo's Election.
 
-    The arguments are the same as for FencedLock.
+    The arguments are the same as for FencedLock. A leader loses its lease if a Curator LeaderLatch appears on the path.
     """
 
     def __init__(
@@ -54,7 +60,7 @@ class FencedElection:
         self.path = path
         self._client: KazooLike | str = client
         self._identifier = identifier
-        self._lock = FencedLock(
+        self._lock = _Candidacy(
             client,
             path,
             identifier,
@@ -150,10 +156,27 @@ class FencedElection:
     def _read_leader(
         self, client: KazooLike, children: Callable[[str], list[str]], result: Callable[[Any], Any]
     ) -> Leader | None:
-        retry, missing = Retry(), None
-        while leading := holder(children(self.path)):
+        retry, missing, ignored = Retry(), None, set[str]()
+
+        def ignore_persistent(queue: Queue) -> bool:
+            """Leave out the persistent children, which are no candidates. Return whether `queue` has any."""
+            nonlocal ignored
+            names = [each.name for each in queue]
+            found = persistent(client, self.path, names, lambda send: list(map(result, send())))
+            ignored |= found
+            return bool(found)
+
+        while queue := Queue(name for name in children(self.path) if name not in ignored):
+            leading = next(queue.holders(), None)
+            if leading is None:
+                if ignore_persistent(queue):
+                    continue
+                break
             try:
                 data, stat = result(client.get_async(f"{self.path}/{leading.name}"))
+            except NoAuthError:  # a nested lock may have an ACL of its own
+                if not ignore_persistent(queue):
+                    raise
             except NoNodeError:
                 if leading != missing:  # that leader's znode was deleted after the listing
                     retry, missing = Retry(), leading
@@ -162,7 +185,9 @@ class FencedElection:
                 else:
                     raise NoNodeError(f"{self.path} lists {leading.name}, which cannot be read") from None
             else:
-                return Leader((data or b"").decode(errors="replace"), stat.czxid)
+                if stat.ephemeralOwner:
+                    return Leader((data or b"").decode(errors="replace"), stat.czxid)
+                ignore_persistent(queue)
         return None
 
 

@@ -2,7 +2,9 @@
 
 from __future__ import annotations
 
-from kazoo.exceptions import NoAuthError, NoNodeError
+from kazoo.exceptions import KazooException, NoAuthError, NoNodeError
+
+from znoded.common.lock_queue import LATCH_CAUSE, LATCH_REMEDY
 
 
 class AcquireTimeout(Exception):
@@ -22,6 +24,13 @@ class PathUnavailable(NoNodeError):  # type: ignore[misc]
 
 class ChrootDenied(NoAuthError):  # type: ignore[misc]
     """The lock's chroot is missing, and the client has no right to create it."""
+
+
+class LatchConflict(KazooException):  # type: ignore[misc]
+    """Curator's LeaderLatch uses the lock's path, and would lead beside the lock's holder. Its argument is the path."""
+
+    def __str__(self) -> str:
+        return f"{self.args[0]}: {LATCH_CAUSE}. {LATCH_REMEDY}"
 
 
 class LeaseLost(Exception):

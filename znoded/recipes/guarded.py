@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Callable
 from contextlib import nullcontext
 from typing import Any, Self
 
@@ -13,7 +14,7 @@ from znoded.common.acls import Acl
 from znoded.common.forks import Origin
 from znoded.common.kazoo_types import KazooLike
 from znoded.recipes.connection import per_client
-from znoded.recipes.dispatcher import Dispatcher
+from znoded.recipes.dispatcher import Dispatcher, Send
 from znoded.recipes.errors import LeaseLost
 from znoded.recipes.inheritance import Inheritance
 
@@ -30,8 +31,10 @@ def check_process(origin: Origin, node: str) -> None:
 class GuardedTransaction:
     """A Kazoo transaction that succeeds only while the lock is held. As a context manager it commits on exit."""
 
-    def __init__(self, client: Any, node: str, token: int) -> None:
+    def __init__(self, client: Any, node: str, token: int, call: Callable[[Send], Any] | None = None) -> None:
+        """`call` sends a request and waits for its result. A lease passes one that stops waiting at its loss."""
         self._client: KazooLike = client
+        self._call = call or per_client(client, Dispatcher).call
         self._origin = Origin()
         self._token = token
         self._node = node
@@ -64,17 +67,18 @@ class GuardedTransaction:
         """Commit the operations atomically, and return their results. The lock check's result is left out.
 
         Raises LeaseLost if the lock is no longer held, or else Kazoo's error for the operation that failed. After a
-        ConnectionLoss, the transaction may or may not have been applied.
+        ConnectionLoss, the transaction may or may not have been applied. It waits for a connection, but not beyond the
+        loss of the lease.
         """
         check_process(self._origin, self._node)
-        dispatcher = per_client(self._client, Dispatcher)
-        inheritance = Inheritance(self._client, lambda send: dispatcher.call(lambda: [send()]))
+        inheritance = Inheritance(self._client, lambda send: self._call(lambda: [send()]))
         try:
             self._inherit_acls(inheritance)
         except NoNodeError:
-            GuardedTransaction(self._client, self._node, self._token).commit()  # a lost lock is reported first
+            # A lost lock is reported first.
+            GuardedTransaction(self._client, self._node, self._token, self._call).commit()
             raise
-        results = dispatcher.call(lambda: [self._transaction.commit_async()])
+        results = self._call(lambda: [self._transaction.commit_async()])
         if isinstance(results[0], NoNodeError | BadVersionError):
             raise LeaseLost(f"{self._node} with token {self._token} no longer holds its lock")
         for index, result in enumerate(results):

@@ -20,6 +20,7 @@ from znoded.common.tenure import Standing, Tenure
 from znoded.recipes.clock import Clock
 from znoded.recipes.connection import per_client
 from znoded.recipes.dispatcher import Dispatcher, Priority, Reply, session_id
+from znoded.recipes.latches import LatchWatch
 from znoded.recipes.session import ENDED, UNANSWERED
 
 
@@ -45,6 +46,7 @@ class Holding:
         tenure: Tenure,
         clock: Clock,
         on_change: Callable[[Holding], object],
+        watches_latches: bool,
     ) -> None:
         self.nodes = nodes
         self.session = session
@@ -59,6 +61,15 @@ class Holding:
         self._confirmation: Confirmation | None = None
         self._is_reading = False
         self._may_watch = True
+        path = nodes[0].rpartition("/")[0] or "/"
+        self._latches = LatchWatch(client, path, lambda: self.left_s > 0, self.end) if watches_latches else None
+
+    @property
+    def left_s(self) -> float:
+        """The seconds until the lock is lost unless the server confirms it; 0 if it is lost."""
+        with self._guard:
+            now_s = self._clock.now_s()
+            return 0.0 if self._standing(now_s) is Standing.LOST else self._tenure.ends_s - now_s
 
     @property
     def timeout_s(self) -> float:
@@ -88,12 +99,18 @@ class Holding:
         If a watch on the lock's znodes has fired or was lost in a reconnect, the znodes must first be read again.
         """
         self._confirmation = confirmation
+        self.watch_latches()
         # Check Kazoo's watch table directly. A slow callback of the application may delay our watch callback.
         watchers = self._client._data_watchers
         is_watched = all(self._node_changed in watchers.get(path, ()) for path in self._watched_paths)
         self._record_confirmation(confirmation, has_nodes=is_watched)
         if not is_watched:
             self.read()
+
+    def watch_latches(self) -> None:
+        """For an election's leader, make sure that the lock ends when a Curator LeaderLatch appears on its path."""
+        if self._latches is not None:
+            self._latches.renew()
 
     def read(self) -> None:
         """Check that all of the lock's znodes still exist, and watch them. The lock is lost if any is missing.

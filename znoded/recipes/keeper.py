@@ -75,6 +75,7 @@ class Keeper:
                 holding.end()
                 raise
         holding.read()
+        holding.watch_latches()
         self.review(holding)
         self._wake.set()
 

@@ -5,15 +5,20 @@ from __future__ import annotations
 import logging
 import math
 import threading
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
 from contextvars import ContextVar
-from typing import Self
+from typing import Any, Self
+
+from kazoo.exceptions import ConnectionLoss, SessionExpiredError
 
 from znoded.common.acls import Acl
 from znoded.common.forks import Origin
+from znoded.common.lock_rules import ANSWER_S, release_shows_loss
 from znoded.common.tenure import Standing, Tenure
 from znoded.recipes.clock import Clock, Event
 from znoded.recipes.connection import Connection, per_client
+from znoded.recipes.dispatcher import Dispatcher, Send
 from znoded.recipes.errors import LeaseLost
 from znoded.recipes.guarded import GuardedTransaction, check_process
 from znoded.recipes.holding import Holding
@@ -54,6 +59,7 @@ class Lease:
         on_standing: OnStanding | None,
         clock: Clock,
         acl: Acl = (),
+        watches_latches: bool = False,
     ) -> None:
         self.path = path
         self.node = nodes[0]
@@ -74,13 +80,13 @@ class Lease:
         self._released_in: Standing | None = None
         self._has_notified_loss: Event = client.handler.event_object()
         self._has_ended: Event = client.handler.event_object()
-        #: An event for each thread that is blocked in `wait_until_safe`.
+        #: An event for each thread that is blocked in `wait_until_safe` or in a guarded commit.
         self._paused: set[Event] = set()
         self._delay = LockDelay(client, path, nodes, acl, clock)
         self._removal: Event | None = None
         self._removing = client.handler.lock_object()
         keeper = per_client(client, Keeper, clock)
-        self._holding = Holding(client, nodes, session, tenure, clock, keeper.review)
+        self._holding = Holding(client, nodes, session, tenure, clock, keeper.review, watches_latches)
         keeper.add(self._holding, self._report, confirm_every_s)
 
     # ---- for the application
@@ -110,22 +116,18 @@ class Lease:
         check_process(self._origin, self.node)
         if self.standing is Standing.LOST:
             raise LeaseLost(f"the lease of {self.path} with token {self.token} has ended")
-        return GuardedTransaction(self._client, self.node, self.token)
+        return GuardedTransaction(self._client, self.node, self.token, self._call)
 
     def wait_until_safe(self, timeout_s: float | None = None) -> bool:
         """Block while lost contact leaves the lock in doubt, for at most `timeout_s`. Return whether it is SAFE."""
         ends_s = None if timeout_s is None else self._clock.now_s() + timeout_s
-        changed: Event = self._client.handler.event_object()
-        self._paused.add(changed)
-        try:
+        with self._changes() as changed:
             while (standing := self.standing) is Standing.JEOPARDY:
                 left_s = None if ends_s is None else ends_s - self._clock.now_s()
                 if left_s is not None and left_s <= 0:
                     break
                 self._clock.wait(changed, left_s)
                 changed.clear()
-        finally:
-            self._paused.discard(changed)
         return standing is Standing.SAFE
 
     def wait_until_over(self, timeout_s: float | None = None) -> bool:
@@ -143,11 +145,12 @@ class Lease:
             if self._released_in is not None:
                 return
             self._released_in = self.standing
+        left_s = self._holding.left_s
         self._holding.end()
         self._delay.end()
         self._remove()
         self._has_ended.set()
-        self._await_removal()
+        self._await_removal(left_s)
         if self._released_in is Standing.LOST and self._on_standing and _notifying.get() is not self:
             self._clock.wait(self._has_notified_loss, NOTIFY_TIMEOUT_S)
 
@@ -157,9 +160,9 @@ class Lease:
         Unlike after `release`, other clients cannot take the lock until its configured lock-delay has passed.
         """
         if not self._origin.is_inherited:
-            self._delay.promised_s = -math.inf
+            self._delay.promised_s, left_s = -math.inf, self._holding.left_s
             self._holding.end()
-            self._await_removal()
+            self._await_removal(left_s)
 
     def __enter__(self) -> Self:
         return self
@@ -170,6 +173,45 @@ class Lease:
     def __repr__(self) -> str:
         return f"<Lease of {self.path}, token {self.token}, {self.standing.value}>"
 
+    # ---- waiting
+
+    @contextmanager
+    def _changes(self) -> Iterator[Event]:
+        """Yield an event that is set whenever the lock's state may have changed."""
+        changed: Event = self._client.handler.event_object()
+        self._paused.add(changed)
+        try:
+            yield changed
+        finally:
+            self._paused.discard(changed)
+
+    def _call(self, send: Send) -> Any:
+        """Send a request of a guarded transaction, and wait for its result until the lease is lost.
+
+        Then it raises LeaseLost if the request was not sent, and ConnectionLoss if its outcome stays unknown.
+        """
+        dispatcher = per_client(self._client, Dispatcher)
+        lost = LeaseLost(f"{self.node} with token {self.token} no longer holds its lock")
+        if self.standing is Standing.LOST:
+            raise lost
+        with self._changes() as changed:
+            reply = dispatcher.submit(send)
+            try:
+                reply.then(lambda _reply: changed.set())
+                while not reply.is_done and self._holding.left_s:
+                    self._clock.wait(changed, None)
+                    changed.clear()
+            finally:
+                is_unsent = dispatcher.withdraw(reply)
+        if is_unsent or (isinstance(reply.error, SessionExpiredError) and reply.session is None):
+            raise lost
+        changed.clear()
+        if not reply.is_done:
+            self._clock.wait(changed, ANSWER_S)
+        if not reply.is_done:
+            raise ConnectionLoss(f"the lease of {self.path} was lost before the cluster answered")
+        return reply.result()
+
     # ---- notifying the application
 
     @property
@@ -178,7 +220,10 @@ class Lease:
 
     def _on_missing(self, session: int | None, is_repeated: bool) -> None:
         """Report a loss that only the release has found: a znode was deleted, or the session ended in jeopardy."""
-        is_lost = not is_repeated if session == self._holding.session else self._released_in is Standing.JEOPARDY
+        has_ended, was_safe = session != self._holding.session, self._released_in is Standing.SAFE
+        # A request in a later session has waited through the end of this one, as a repeated request has.
+        is_repeated |= has_ended
+        is_lost = release_shows_loss(was_safe=was_safe, is_repeated=is_repeated, has_session_ended=has_ended)
         if is_lost and self._was_released_in_time:
             self._released_in = Standing.LOST
             self._report(Standing.LOST)
@@ -244,7 +289,7 @@ class Lease:
         self._holding.end()
         self._remove()
         if self._recipe_connection.is_own:  # the program may exit next, and nothing else closes that session
-            self._await_removal()
+            self._await_removal(0.0)
         self._has_ended.set()
 
     def _remove(self) -> Event:
@@ -259,10 +304,15 @@ class Lease:
                 )
             return self._removal
 
-    def _await_removal(self) -> None:
-        """Wait until the lock's znodes are deleted, unless disconnected or delayed. Close a client opened for it."""
-        is_gone, timeout_s = self._remove(), RELEASE_TIMEOUT_S if self._client.connected else 0.0
+    def _await_removal(self, left_s: float) -> None:
+        """Wait until the lock's znodes are deleted, unless disconnected or delayed. Close a client opened for it.
+
+        `left_s` is how long the lease would have lasted without an answer. The wait does not go on beyond that.
+        """
+        is_gone = self._remove()
+        timeout_s = min(max(left_s, ANSWER_S), RELEASE_TIMEOUT_S) if self._client.connected else 0.0
+        ends_s = self._clock.now_s() + timeout_s
         self._clock.wait(self._delay.is_decided, timeout_s)
         if self._delay.has_ended:
-            self._clock.wait(is_gone, timeout_s)
-        self._recipe_connection.close(waits=self._delay.has_ended)
+            self._clock.wait(is_gone, max(ends_s - self._clock.now_s(), 0.0))
+        self._recipe_connection.close(waits=is_gone.is_set())

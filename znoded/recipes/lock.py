@@ -5,7 +5,7 @@ from __future__ import annotations
 from contextvars import ContextVar
 from typing import Any
 
-from kazoo.exceptions import NoNodeError
+from kazoo.exceptions import NoAuthError, NoNodeError
 
 from znoded.common.forks import Origin
 from znoded.common.kazoo_types import KazooLike
@@ -13,7 +13,7 @@ from znoded.common.tenure import GRACE_S
 from znoded.recipes.attempt import Attempt, LockSpec
 from znoded.recipes.clock import SYSTEM_CLOCK, Clock
 from znoded.recipes.connection import Connection, check_client, connected
-from znoded.recipes.errors import AcquireCancelled
+from znoded.recipes.errors import AcquireCancelled, AcquireTimeout, PathUnavailable
 from znoded.recipes.lease import Lease, OnStanding
 from znoded.recipes.names import queue
 
@@ -38,7 +38,7 @@ class FencedLock:
     Many threads may share one object. Each acquire queues separately, so the lock is not reentrant.
     """
 
-    _is_shared = False
+    _is_shared = _watches_latches = False
 
     def __init__(
         self,
@@ -64,6 +64,7 @@ class FencedLock:
             clock or SYSTEM_CLOCK,
             handover_s,
             survive_outage,
+            self._watches_latches,
         )
         # No mutex guards these, since a fork could copy it locked. Each operation on them is atomic.
         self._attempts: set[Attempt] = set()
@@ -93,16 +94,19 @@ class FencedLock:
         does not report the session timeout, and KazooException if the client is closed or lacks permission, or,
         without `timeout_s`, if its chroot still has no parent after ten tries. No failure leaves a znode in the queue.
         Lost connections and sessions are retried, with backoff. With "HOST:PORT", raises ConnectionError if there is no
-        first connection within 15 s. A client from before a fork raises ForkError.
+        first connection within 15 s. A client from before a fork raises ForkError. A refused login is raised with its
+        cause, and a path that Curator's LeaderLatch uses raises LatchConflict. With `timeout_s=0` it takes a free lock.
         """
         lease = self._run(timeout_s, waits=True)
-        assert lease is not None, "an attempt that waits has the lock or raises"
+        if lease is None:
+            raise AcquireTimeout(f"timed out after 0 s waiting for {self.path}")
         return lease
 
     def try_acquire(self, timeout_s: float = TRY_PATIENCE_S) -> Lease | None:
-        """Acquire the lock and return its lease if the lock is free; otherwise return None.
+        """Acquire the lock and return its lease if the lock is free.
 
-        Raises AcquireTimeout if the outcome is unknown after `timeout_s`, and the other errors of `acquire`.
+        Returns None if it is taken, or if the cluster has not granted it within `timeout_s`. Raises the errors of
+        `acquire` that waiting cannot cure.
         """
         return self._run(timeout_s, waits=False)
 
@@ -138,18 +142,29 @@ class FencedLock:
                 attempt.cancel()
             lease = attempt.run()
             return lease
+        except (AcquireTimeout, ConnectionError) as error:
+            if waits or connection.refusal:
+                raise
+            if isinstance(error.__cause__, PathUnavailable):
+                raise error.__cause__ from None
+            return None
         finally:
             self._attempts.discard(attempt)
             if lease is None:
-                connection.close()
+                connection.close(waits=not attempt.is_unanswered)
 
 
 def _identifier_of(client: KazooLike, node: str) -> str | None:
+    """Return the identifier of the contender `node`; None if it is gone or persistent."""
     try:
-        data, _ = client.get(node)
+        data, stat = client.get(node)
     except NoNodeError:
         return None
-    return (data or b"").decode(errors="replace")
+    except NoAuthError:  # a nested lock may have an ACL of its own
+        if (found := client.exists_async(node).get()) and found.ephemeralOwner:
+            raise
+        return None
+    return (data or b"").decode(errors="replace") if stat.ephemeralOwner else None
 
 
 class FencedWriteLock(FencedLock):

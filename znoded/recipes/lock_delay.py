@@ -18,7 +18,7 @@ from kazoo.protocol.states import KazooState
 
 from znoded.common.acls import Acl
 from znoded.common.kazoo_types import KazooLike
-from znoded.common.lock_queue import DELAY_ROOT, KEPT, MAX_DELAY_MS, parse_delay_ms
+from znoded.common.lock_queue import DELAY_ROOT, KEPT, found_delay_ms
 from znoded.recipes.clock import Clock, Event
 from znoded.recipes.connection import per_client, send_request
 from znoded.recipes.dispatcher import POLL_S, Dispatcher, Reply, Steps
@@ -107,7 +107,7 @@ class LockDelay:
 
 
 def _delay_ms(setting: Reply) -> int:
-    """Return how long a lost lock stays blocked, from a getData reply: 0 if unset, MAX_DELAY_MS if the read failed."""
+    """Return how long a lost lock stays blocked, from the reply to a getData of its setting."""
     if setting.error:
-        return 0 if isinstance(setting.error, NoNodeError) else MAX_DELAY_MS
-    return parse_delay_ms(setting.result()[0] or b"")
+        return found_delay_ms(None, is_readable=isinstance(setting.error, NoNodeError))
+    return found_delay_ms(setting.result()[0])

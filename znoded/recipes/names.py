@@ -2,9 +2,16 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections.abc import Callable, Iterable
+from functools import partial
+from itertools import islice
+from typing import Any
 
+from znoded.common.kazoo_types import KazooLike
 from znoded.common.lock_queue import Contender, LockQueue, parse
+from znoded.recipes.dispatcher import Send
+
+STATS_AT_ONCE = 32
 
 
 def queue(children: Iterable[str]) -> list[Contender]:
@@ -12,9 +19,20 @@ def queue(children: Iterable[str]) -> list[Contender]:
     return [each for each in Queue(children) if not each.is_extra]
 
 
-def holder(children: Iterable[str]) -> Contender | None:
-    """Given a lock znode's `children`, return its holder (the first, if readers share it), or None if there is none."""
-    return next(Queue(children).holders(), None)
+def persistent(client: KazooLike, path: str, names: Iterable[str], results: Callable[[Send], list[Any]]) -> set[str]:
+    """Return which of a lock's children `names` are persistent, and so no contenders. One that is gone is not.
+
+    `results(send)` sends a batch of requests and returns the result of each.
+    """
+    found, left = set[str](), iter(names)
+    while batch := list(islice(left, STATS_AT_ONCE)):
+        stats = results(partial(_send_stats, client, path, batch))
+        found |= {name for name, stat in zip(batch, stats, strict=True) if stat and not stat.ephemeralOwner}
+    return found
+
+
+def _send_stats(client: KazooLike, path: str, names: list[str]) -> list[Any]:
+    return [client.exists_async(f"{path}/{name}") for name in names]
 
 
 def own(children: Iterable[str], own_id: str) -> list[Contender]:

@@ -23,8 +23,10 @@ from znoded.tree.acl import Acls
 from znoded.tree.delete import remove_node
 from znoded.tree.moves.state import Phase
 from znoded.tree.paths import parent_of
+from znoded.tree.pulse import STEPS_PER_PULSE
 from znoded.tree.znode import (
     CHILD_FIELDS,
+    NO_OWNER,
     STAT_BYTES,
     data_bytes_of,
     data_of,
@@ -138,9 +140,14 @@ def _holders(tree: Tree, parent: bytes, paths: list[bytes], session_id: int) -> 
         return []
     origin, _ = min(numbered)  # a deterministic start: `paths` come from a set, and sequence numbers wrap around
     queue = tree.indexes.contenders(parent)
+    ignored_owners = (session_id, NO_OWNER) if tree.level >= Level.INHERITED_ACLS else (session_id,)
     #: The distance to the first contender of another session that blocks a writer (False) or a reader (True).
-    first = {}
-    for shares in (False, True):
-        others = (each for each in queue.around(origin, shares) if owner_of(tree.nodes[each.path]) != session_id)
-        first[shares] = next((distance(each.position, origin) for each in others), math.inf)
+    first = {False: math.inf, True: math.inf}
+    for shares in first:
+        for count, each in enumerate(queue.around(origin, shares), 1):
+            if owner_of(tree.nodes[each.path]) not in ignored_owners:
+                first[shares] = distance(each.position, origin)
+                break
+            if not count % STEPS_PER_PULSE:
+                tree.pulse()
     return [path for sequence, path in numbered if distance(sequence, origin) <= first[is_shared(path)]]

@@ -35,7 +35,7 @@ NOT_CALLED = {
         *_named("znoded.client.", "ApiError Child.of Children Committed ConfigUnavailable Event.of Events ForkError"),
         *_named("znoded.client.", "Instance Item.of Leader LockLost Page Progress Standing Unavailable"),
         *_named("znoded.recipes.", "AcquireCancelled AcquireTimeout ConfigUnavailable ForkError Instance Leader"),
-        *_named("znoded.recipes.", "LeaseLost SessionTimeoutUnknown Standing"),
+        *_named("znoded.recipes.", "LatchConflict LeaseLost SessionTimeoutUnknown Standing"),
     ],
     "only sets the value of a znode that exists": [
         "znoded edit",

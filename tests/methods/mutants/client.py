@@ -22,7 +22,7 @@ MUTANTS = [
     Mutant(
         "release-hides-a-loss-from-on-standing",
         "locks.py",
-        'if not response["released"] and len(sent) == 1:',
+        'if not response["released"]:',
         "if False:",
     ),
     Mutant("close-hides-a-loss-from-on-lost", "sessions.py", "if not was_lost:", "if True:"),

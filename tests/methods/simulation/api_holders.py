@@ -60,7 +60,7 @@ class Routes:
         self.backend = backend
         sessions, locks = Operations(backend), LockOperations(backend, Locks(backend))
         self.create, self.keepalive = sessions.session_create, sessions.session_keepalive
-        self._acquire, self.release = partial(locks.lock_acquire, on_wait=lambda: None), locks.lock_release
+        self._acquire, self.release = partial(locks.lock_acquire, waiter=None), locks.lock_release
         self.txn = partial(sessions.txn, allowance=Allowance())
 
     async def acquire(self, request: Fields, identities: Identities) -> Fields:

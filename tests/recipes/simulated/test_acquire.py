@@ -50,7 +50,9 @@ def test_readers_share_and_everybody_is_served_in_order(sim, client):
 
 
 def test_contenders_omits_one_that_leaves_meanwhile(sim, app, client, other):
-    nodes = [other.create(f"{LOCK}/x__lock__", data, sequence=True) for data in (b"gone", b"", b"\xffb")]
+    nodes = [
+        other.create(f"{LOCK}/x__lock__", data, ephemeral=True, sequence=True) for data in (b"gone", b"", b"\xffb")
+    ]
     listing = app.spawn(FencedLock(client, LOCK).contenders)
     app.run_to_request(Op.GET_DATA)
     other.delete(nodes[0])
@@ -121,8 +123,8 @@ def test_an_acquire_that_times_out_in_an_outage_sends_nothing_later(sim, app, cl
     app.cut()
     sim.settle()
     for arguments, timeout_s in (((), 10), ((0.3,), 0.3)):
-        with sim.takes(timeout_s), pytest.raises(AcquireTimeout):
-            lock.try_acquire(*arguments)
+        with sim.takes(timeout_s):
+            assert lock.try_acquire(*arguments) is None
     app.mend()
     sim.until(lambda: client.connected)
     sim.settle()

@@ -74,7 +74,7 @@ def test_an_observer_that_is_cancelled_while_it_logs_its_election_ends(sim, clie
 
 
 def test_the_next_leader_is_named_if_one_resigns_during_the_question(app, client, other):
-    first, second = (other.create(f"{LOCK}/x__lock__", b"first", sequence=True) for _ in range(2))
+    first, second = (other.create(f"{LOCK}/x__lock__", b"first", ephemeral=True, sequence=True) for _ in range(2))
     stat = other.set(second, b"\xffsecond")
     asking = app.spawn(FencedElection(client, LOCK).leader)
     app.run_to_request(Op.GET_DATA)
@@ -86,11 +86,11 @@ def test_the_next_leader_is_named_if_one_resigns_during_the_question(app, client
 @pytest.mark.parametrize("remains", ["kept-fenced-x__lock__", "fenced-x__lock__lock-"])
 def test_nobody_leads_behind_the_remains_of_a_leader(other, remains):
     for name in (remains, "fenced-y__lock__", "fenced-y__lock__lock-"):
-        other.create(f"{LOCK}/{name}", sequence=True)
+        other.create(f"{LOCK}/{name}", ephemeral=True, sequence=True)
     assert FencedElection(other, LOCK).leader() is None
 
 
 def test_a_contender_with_null_data_has_an_empty_identifier(client, other):
-    _, stat = other.create(f"{LOCK}/x__lock__", None, sequence=True, include_data=True)
+    _, stat = other.create(f"{LOCK}/x__lock__", None, ephemeral=True, sequence=True, include_data=True)
     assert FencedLock(client, LOCK).contenders() == [""]
     assert FencedElection(client, LOCK).leader() == Leader("", stat.czxid)

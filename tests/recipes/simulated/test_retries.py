@@ -105,7 +105,7 @@ def test_an_acquire_with_a_timeout_waits_for_its_chroot(sim, other, sent_s):
     assert ["chroot /company/billing " in each for each in sim.logged("WARNING")] == [True]
     waiter = sim.start(lock.acquire, 30)
     sim.sleep(20)
-    other.create("/company/billing/x/ahead__lock__", sequence=True, makepath=True)
+    other.create("/company/billing/x/ahead__lock__", ephemeral=True, sequence=True, makepath=True)
     assert "chroot" not in str(pytest.raises(AcquireTimeout, waiter.result).value)
 
 
@@ -175,7 +175,7 @@ def test_a_path_that_is_deleted_again_and_again_is_logged_and_outlasted(sim, cli
 
 
 def test_a_waiter_that_has_to_queue_anew_outlasts_the_deletions_too(sim, client, other, sent_s):
-    other.create(f"{LOCK}/x__lock__", sequence=True)
+    other.create(f"{LOCK}/x__lock__", ephemeral=True, sequence=True)
     waiter = sim.start(FencedLock(client, LOCK).acquire)
     reap(sim, other, LOCK)
     with other.transaction() as transaction:
@@ -234,7 +234,7 @@ def test_a_waiter_that_loses_its_place_again_and_again_keeps_queueing(sim, app, 
 
 
 def test_a_predecessor_that_keeps_changing_is_watched_less_often(sim, app, client, other, sent_s):
-    first, ahead = (other.create(f"{LOCK}/x__lock__", sequence=True) for _ in range(2))
+    first, ahead = (other.create(f"{LOCK}/x__lock__", ephemeral=True, sequence=True) for _ in range(2))
     app.latency_s = 0.0001
     waiter = sim.start(FencedLock(client, LOCK).acquire)
     for _ in range(500):
@@ -338,7 +338,7 @@ def test_a_long_timer_does_not_hide_that_the_client_was_stopped(sim, app, client
 
 
 def test_a_leader_is_sought_without_a_pause_while_the_lead_passes_on(sim, app, client, other):
-    nodes = [other.create(f"{LOCK}/x__lock__", b"%d" % number, sequence=True) for number in range(14)]
+    nodes = [other.create(f"{LOCK}/x__lock__", b"%d" % number, ephemeral=True, sequence=True) for number in range(14)]
     thread = app.spawn(FencedElection(client, LOCK).leader)
     with sim.takes(0.1, 0.1):
         for node in nodes[:-1]:

@@ -3,8 +3,7 @@
 from __future__ import annotations
 
 import secrets
-from collections.abc import Callable
-from typing import NamedTuple
+from typing import NamedTuple, Protocol
 
 from znoded.common.lock_queue import without_leading_number
 from znoded.tree.acl import Acls, Identities
@@ -14,8 +13,15 @@ from znoded.tree.znode import version_of
 CONTENDER_BYTES = 16
 REQUEST_BYTES = 4
 
-#: Called when a contender is in the queue and has to wait.
-OnWait = Callable[[], None]
+
+class Waiter(Protocol):
+    """The API call that asks for a lock."""
+
+    #: Whether the client has disconnected or cancelled the call.
+    is_gone: bool
+
+    def park(self) -> None:
+        """Note that the contender is in the queue and has to wait."""
 
 
 class LockRequest(NamedTuple):
@@ -32,7 +38,7 @@ class LockRequest(NamedTuple):
     value: bytes = b""
     acl: Acls | None = None
     arrived_at: int | None = None
-    on_wait: OnWait = lambda: None
+    waiter: Waiter | None = None
     is_shared: bool = False
 
 
@@ -56,6 +62,8 @@ class Attempt:
         self.may_be_queued = False
         #: Whether the outcome of the last write is unknown, so that the tree may not show it yet.
         self.has_pending_write = False
+        #: Whether this request has begun to create a znode, and does not know the outcome yet.
+        self.is_creating = False
         #: Whether this request's withdrawal has begun, and no longer waits for other withdrawals.
         self.is_withdrawing = False
         #: The znodes taken over from other requests: path -> version after the takeover.
@@ -66,6 +74,17 @@ class Attempt:
         self.met_another = False
         #: Whether a takeover is in flight, so that `taken` may be incomplete.
         self.is_taking = False
+
+    @property
+    def keeps_place(self) -> bool:
+        """Whether this request's znode stays queued when the member stops, for the client's retry at another member.
+
+        The client must still be waiting, and must have named its contender, or it cannot retry. A create in flight is
+        withdrawn, since it could be applied after the client has left.
+        """
+        request = self.request
+        is_waiting = request.waiter is not None and not request.waiter.is_gone
+        return is_waiting and request.arrived_at is not None and self.may_be_queued and not self.is_creating
 
     def is_named(self, path: bytes) -> bool:
         """Return whether `path` was created by this lock request, or by another try of it."""

@@ -8,7 +8,7 @@ from operator import attrgetter
 from znoded.api.allowance import ITEM_BYTES, Allowance
 from znoded.api.backend import LINEARIZABLE, Backend, after_barrier
 from znoded.api.items import Fields, acl_of, bytes_of, contender_fields, text_of
-from znoded.api.locks.attempts import LockRequest, OnWait, new_contender
+from znoded.api.locks.attempts import LockRequest, Waiter, new_contender
 from znoded.api.locks.locks import Locks
 from znoded.api.sessions import Sessions
 from znoded.common.lock_queue import Contender
@@ -28,21 +28,21 @@ class LockOperations:
         self._sessions = Sessions(backend)
         self._locks = locks
 
-    async def lock_acquire(self, fields: Fields, identities: Identities, on_wait: OnWait) -> Fields:
+    async def lock_acquire(self, fields: Fields, identities: Identities, waiter: Waiter) -> Fields:
         """Wait until the lock is acquired, and return its fencing token."""
-        return await self._acquire(fields, fields["lock"], "token", identities, on_wait)
+        return await self._acquire(fields, fields["lock"], "token", identities, waiter)
 
-    async def election_campaign(self, fields: Fields, identities: Identities, on_wait: OnWait) -> Fields:
+    async def election_campaign(self, fields: Fields, identities: Identities, waiter: Waiter) -> Fields:
         """Wait to be elected by acquiring the election's lock, and return its fencing token as the `epoch`."""
-        return await self._acquire(fields, fields["election"], "epoch", identities, on_wait)
+        return await self._acquire(fields, fields["election"], "epoch", identities, waiter)
 
-    async def _acquire(self, fields: Fields, lock: str, field: str, identities: Identities, on_wait: OnWait) -> Fields:
+    async def _acquire(self, fields: Fields, lock: str, field: str, identities: Identities, waiter: Waiter) -> Fields:
         """Acquire `lock`, and return a response that has the token under the name `field`."""
         arrived_at = fields["arrived_at"] if "contender" in fields else None
         session = await self._sessions.authenticate(fields["session"])
         contender = fields["contender"].encode() if "contender" in fields else new_contender()
         acl, value, is_shared = acl_of(fields.get("acl")), bytes_of(fields), fields.get("shared", False)
-        request = LockRequest(lock.encode(), session, contender, identities, value, acl, arrived_at, on_wait, is_shared)
+        request = LockRequest(lock.encode(), session, contender, identities, value, acl, arrived_at, waiter, is_shared)
         held = await self._locks.acquire(request, fields["timeout_ms"] / 1000)
         response = {field: held.token, "key": text_of(held.path), "contender": contender.decode()}
         return {**response, **after_barrier(self._backend)}

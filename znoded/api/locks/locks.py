@@ -16,7 +16,7 @@ from znoded.api import errors
 from znoded.api.backend import Backend, Committed
 from znoded.api.items import text_of
 from znoded.api.locks.attempts import Attempt, Held, LockRequest
-from znoded.api.locks.queues import MAX_UNCACHED, Queues, contender_of
+from znoded.api.locks.queues import MAX_UNCACHED, Queue, Queues, contender_of
 from znoded.api.waiting import shielded
 from znoded.common.feature_level import Level
 from znoded.common.lock_queue import Contender, is_shared, numbered_infix
@@ -55,8 +55,9 @@ class Locks:
     async def acquire(self, request: LockRequest, timeout_s: float) -> Held:
         """Join a lock's queue and wait for the lock. On failure or cancellation, withdraw from the queue.
 
-        Raises lock_timeout, session_expired, lock_lost (its znode was deleted), superseded (a retry took over), or the
-        error of a rejected write. Raises outcome_unknown if it failed and could not withdraw in time.
+        If the member stops, a client that can retry keeps its place. Raises lock_timeout, session_expired, lock_lost
+        (its znode was deleted), superseded (a retry took over), latch_conflict, or the error of a rejected write.
+        Raises outcome_unknown if it failed and could not withdraw in time.
         """
         deadline_s = self._backend.reactor.seconds() + timeout_s
         attempt = Attempt(request)
@@ -71,10 +72,14 @@ class Locks:
                 await self._delete(path, token, request.identities)
             return held
         except CancelledError:
+            if attempt.keeps_place:
+                raise _still_queued() from None
             if await self._leave(attempt) and not attempt.may_be_queued:
                 raise errors.withdrawn() from None
             raise
         except Exception as error:
+            if isinstance(error, errors.ApiError) and error.code == "stopping" and attempt.keeps_place:
+                raise _still_queued() from None
             if not await self._leave(attempt):
                 raise errors.outcome_unknown() from error  # the withdrawal continues, unless this member stops
             if isinstance(error, errors.ApiError) and self._is_still_queued(attempt, error):
@@ -83,8 +88,8 @@ class Locks:
             raise
 
     def _is_still_queued(self, attempt: Attempt, error: errors.ApiError) -> bool:
-        """Return whether a failed acquire left its znode behind, or timed out as a duplicate request took it over."""
-        if error.code == "lock_timeout":
+        """Return whether a failed acquire left its znode behind, or a znode that a duplicate request owns."""
+        if error.code in ("lock_timeout", "latch_conflict"):
             return bool(self._paths_by_name(attempt))
         return attempt.may_be_queued and bool(self._own_paths(attempt))
 
@@ -97,7 +102,9 @@ class Locks:
             infix = b"__rlock__" if request.is_shared else b"__lock__"
         flags = CreateFlags.EPHEMERAL_SEQUENTIAL
         op = TxnOp(Kind.CREATE, path, request.value, request.acl, flags, -1, infix, parents=True)
+        attempt.is_creating = True
         await self._write(attempt, TxnRequest(request.session.id, (), (op,), ()))
+        attempt.is_creating = False
         self._require_current(attempt)
 
     def _require_current(self, attempt: Attempt) -> None:
@@ -145,6 +152,7 @@ class Locks:
                 raise errors.superseded(text_of(attempt.request.lock))
             if is_shared(path) != attempt.request.is_shared:
                 raise errors.bad_request("this contender is already queued with another value of shared", "shared")
+            _refuse_latch(self.queues.now(attempt.request.lock))  # the write would use up a latch's watch
             # Shielded, or a cancelled request would not know which znodes it owns.
             await shielded(self._take(attempt, path, node))
 
@@ -181,6 +189,7 @@ class Locks:
             ):
                 raise errors.session_expired()
             own = self._first_own(attempt)
+            _refuse_latch(queue)
             ahead = queue.blocker_of(own)
             if ahead is None and is_confirmed:
                 if attempt.met_another and own.path not in attempt.taken:
@@ -193,7 +202,8 @@ class Locks:
                 continue
             is_confirmed = False
             left_s = deadline_s - self._backend.reactor.seconds()
-            request.on_wait()
+            if request.waiter is not None:
+                request.waiter.park()
             self.waiting_count += 1
             try:
                 is_any_gone = await self._backend.waiting.until_any_gone((ahead.path, own.path), left_s)
@@ -369,6 +379,19 @@ class Locks:
         """Raise no_auth unless `identities` may read the lock's own znode."""
         if not self._backend.tree.may_read(lock, self._backend.tree.acls.get(lock), identities):
             raise errors.no_auth(text_of(lock))
+
+
+def _refuse_latch(queue: Queue | None) -> None:
+    if queue is not None and queue.latch_count:
+        raise errors.latch_conflict(text_of(queue.lock))
+
+
+def _still_queued() -> errors.ApiError:
+    """Return the error with which a stopping member ends a wait whose contender keeps its place."""
+    error = errors.stopping()
+    action = "This contender is still queued: repeat the acquire at another member, or withdraw it with lock/release."
+    error.body |= {"withdrawn": False, "action": action}
+    return error
 
 
 def _compare_czxid(path: bytes, token: int) -> Compare:

@@ -20,7 +20,7 @@ from znoded.tree.history.block import ChangeKind
 from znoded.tree.history.history import Change, Compacted, LargeRevision
 from znoded.tree.history.segment import Unreadable
 from znoded.tree.paths import parent_of
-from znoded.tree.znode import czxid_of, pzxid_of
+from znoded.tree.znode import NO_OWNER, czxid_of, owner_of, pzxid_of
 
 #: A lock with at most this many children is scanned for each request, and not cached.
 MAX_UNCACHED = 32
@@ -194,5 +194,5 @@ class Queues:
 
 
 def contender_of(path: bytes, node: bytes) -> Contender | None:
-    """Parse a znode as a lock contender. Return None if its name does not end in a sequence number."""
-    return parse(path, czxid_of(node))
+    """Parse a znode as a lock contender. Return None if it is persistent, or has no sequence number."""
+    return None if owner_of(node) == NO_OWNER else parse(path, czxid_of(node))

@@ -221,10 +221,10 @@ class Api(Resource):
     def _run(
         self, request: Call, operation: str, fields: Fields, handler: Callable[..., Awaitable[Fields]]
     ) -> Awaitable[Fields]:
-        """Call a non-streaming handler. Potentially large calls get a byte limit, and lock waits get `request.park`."""
+        """Call a non-streaming handler. Potentially large calls get a byte limit, and lock waits get the `request`."""
         if operation in MAY_BE_LARGE:
             return self._large_calls.run(request, operation, fields, handler)
-        return handler(request.park) if operation in WAITS else handler()
+        return handler(request) if operation in WAITS else handler()
 
     def _multiplex(self, request: Call) -> None:
         """Upgrade the connection to carry many calls at once. Web pages cannot, as it needs an Upgrade header."""

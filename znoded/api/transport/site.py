@@ -29,7 +29,7 @@ from znoded.net.listen import Listener, listen
 
 #: Requests may be this many times as large as the command that they become: base64, escapes, names of fields.
 BODY_FACTOR = 3
-#: How long a stopping member waits for its lock waiters to be withdrawn from their queues.
+#: How long a stopping member waits for the withdrawal of the lock waiters that cannot keep their place.
 STOP_TIMEOUT_S = 3.0
 
 log = Logger()
@@ -106,7 +106,7 @@ class ApiSite(LimitedSite):
         return await listen(self.reactor, endpoint, factory, balancers=balancers)
 
     async def stop(self) -> None:
-        """End all streams and calls, wait for lock waiters to leave their queues, and stop following the tree."""
+        """End all streams and calls, wait for pending withdrawals from locks, and stop following the tree."""
         self.feed.stop()
         for task in list(self.in_flight):
             task.cancel()

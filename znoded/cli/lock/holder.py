@@ -27,6 +27,7 @@ from znoded.recipes import (
     AcquireTimeout,
     FencedLock,
     FencedReadLock,
+    LatchConflict,
     Lease,
     SessionTimeoutUnknown,
     Standing,
@@ -47,6 +48,7 @@ _LAUNCHER = "import sys, importlib.machinery as m; exec(m.SourceFileLoader('w', 
 
 CUT_OFF = "the cluster did not confirm the lock in time"
 LOST = "the lock was lost (its znode was deleted, or its session ended)"
+TIMED_OUT = "timed out waiting for the lock"
 NO_WATCHDOG = "the watchdog process was killed"
 
 
@@ -247,7 +249,7 @@ class LockHolder:
         try:
             lease = self._acquire(fenced)
             if lease is None:
-                return Outcome(NOT_ACQUIRED, f"{self.path}: the lock is taken{self._holders(client)}")
+                return self._not_acquired(client, "the lock is taken")
             try:
                 status = leased.run(lease)
             finally:
@@ -258,9 +260,9 @@ class LockHolder:
         except AcquireCancelled:
             return Outcome(watchdog.SIGNALLED + leased.early_signal)
         except AcquireTimeout as error:
-            cause = f": {error.__cause__}" if error.__cause__ else self._holders(client)
-            cause = cause if client.connected else ": no connection to the cluster"
-            return Outcome(NOT_ACQUIRED, f"{self.path}: timed out waiting for the lock{cause}")
+            return self._not_acquired(client, TIMED_OUT, error.__cause__)
+        except LatchConflict as error:
+            raise click.ClickException(str(error)) from error
         except (SessionTimeoutUnknown, PathUnavailable, ChrootDenied) as error:
             raise click.ClickException(f"{self.path}: {error}") from error
         except AclRefused as error:
@@ -271,20 +273,28 @@ class LockHolder:
         return Outcome(status, note if leased.has_stopped_daemon else "")
 
     def _acquire(self, fenced: FencedLock) -> Lease | None:
-        """Acquire the lock; None if others still hold it after `--wait`. Taking a free lock may use `--timeout`."""
+        """Acquire the lock; None if others still hold it after `--wait`. A slow cluster may take longer."""
         if self.wait_s is None:
             return fenced.acquire()
         ends_s = time.monotonic() + self.wait_s
         if self.wait_s < self.connection.timeout_s:
-            lease = fenced.try_acquire(self.connection.timeout_s)
-            if lease or not self.wait_s:
-                return lease
+            try:
+                return fenced.acquire(0)
+            except AcquireTimeout as error:
+                if time.monotonic() >= ends_s and error.__cause__:
+                    raise
+                if not self.wait_s:
+                    return None
         return fenced.acquire(max(ends_s - time.monotonic(), 0) + HANDOVER_S)
 
-    def _holders(self, client: KazooLike) -> str:
+    def _not_acquired(self, client: KazooLike, reason: str, cause: BaseException | None = None) -> Outcome:
+        """Return the outcome of a `--wait` that ran out. Name the holders only if the cluster answers."""
         from znoded.cli.lock.locks import holders_hint  # only a failure needs it
 
-        return holders_hint(LiveTree(self.connection, client), self.path) if client.connected else ""
+        if not client.connected or per_client(client, Removals).unanswered:
+            return Outcome(NOT_ACQUIRED, f"{self.path}: {TIMED_OUT}: no connection to the cluster")
+        details = f": {cause}" if cause else holders_hint(LiveTree(self.connection, client), self.path)
+        return Outcome(NOT_ACQUIRED, f"{self.path}: {reason}{details}")
 
     def _stopped(self, reason: str) -> Outcome:
         return Outcome(STOPPED, f"{self.path}: {reason}; the command was stopped")

@@ -65,7 +65,7 @@ def holders_hint(tree: TreeReader, path: str) -> str:
 
 def _holder_text(znode: Znode, state: str) -> str:
     owner = f"the lock-delay or leftover znode of {_owner(znode)}" if state == DELAYED else _owner(znode)
-    if znode.stat is None or not znode.stat.ephemeral_owner:
+    if znode.stat is None:
         return owner
     return f"{owner} (session {session_text(znode.stat.ephemeral_owner)}, queued at {time_text(znode.stat.ctime)})"
 
@@ -77,15 +77,22 @@ def _owner(znode: Znode) -> str:
 def _queues(tree: TreeReader, children: dict[str, list[str]]) -> Iterator[tuple[str, list[tuple[Znode, str]]]]:
     """Yield the parents that are locks, each with its contenders in order and their states, even unreadable ones."""
     queues = {
-        parent: {child_path(parent, each.name): state for each, state in Queue(names).states()}
+        parent: _states(parent, names)
         for parent, names in children.items()
         if any(recipe_of(name.encode()) for name in names)
     }
     found = {znode.path: znode for znode in tree.read((path for each in queues.values() for path in each), full=True)}
+    persistent = {path for path, znode in found.items() if znode.stat and not znode.stat.ephemeral_owner}
     for lock, states in queues.items():
+        if not persistent.isdisjoint(states):  # they are no contenders, so nobody waits for them
+            states = _states(lock, [name for name in children[lock] if child_path(lock, name) not in persistent])
         queue = [(found[path], state) for path, state in states.items() if path in found]
-        if any(recipe_of(each.path.encode()) for each, _ in queue if each.stat is None or each.stat.ephemeral_owner):
+        if any(recipe_of(each.path.encode()) for each, _ in queue):
             yield lock, queue
+
+
+def _states(lock: str, names: list[str]) -> dict[str, str]:
+    return {child_path(lock, each.name): state for each, state in Queue(names).states()}
 
 
 def _rows(lock: str, queue: list[tuple[Znode, str]], with_waiters: bool) -> Iterator[tuple[object, ...]]:

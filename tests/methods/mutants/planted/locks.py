@@ -43,7 +43,7 @@ RECIPES = by_name(
     Mutant(
         "lost-lease-skips-the-delay",
         "recipes/lock_delay.py",
-        'parse_delay_ms(setting.result()[0] or b"")',
+        "found_delay_ms(setting.result()[0])",
         "setting.result() and 0",
     ),
     Mutant("server-skips-the-delay", "tree/lock_delay.py", "parse_delay_ms(data_of(option))", "0"),
@@ -68,8 +68,8 @@ CLIENT = by_name(
     Mutant(
         "jeopardy is not waited for",
         "client/locks.py",
-        "while (standing := self.standing) is Standing.JEOPARDY:",
-        "while (standing := Standing.SAFE) is Standing.JEOPARDY:",
+        "        with suppress(TimeoutError):\n",
+        "        return True\n        with suppress(TimeoutError):\n",
     ),
     Mutant(
         "check always passes",
@@ -78,7 +78,12 @@ CLIENT = by_name(
         "return\n        if False:\n            raise LockLost(",
     ),
     reused("guard ignores the token", "guarded-txn-ignores-the-token"),
-    Mutant("lock-delay is skipped", "client/lock_delays.py", "delay_ms = MAX_DELAY_MS", "return 0"),
+    Mutant(
+        "lock-delay is skipped",
+        "client/lock_delays.py",
+        "delay_ms = found_delay_ms(None, is_readable=False)",
+        "return 0",
+    ),
     Mutant(
         "failed acquire is not withdrawn",
         "client/multiplexed.py",
