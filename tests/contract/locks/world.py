@@ -23,7 +23,7 @@ DEADLINE_S = 2
 READ_ONLY = [make_acl("world", "anyone", read=True, admin=True)]
 OPERATOR_ONLY = [make_digest_acl("operator", "secret", all=True)]
 #: What an error says of each cause.
-LOGIN, ACL, CHROOT = "auth|login", "no_?auth|ACL", "chroot"
+LOGIN, ACL, CHROOT = "auth|login|SASL", "no_?auth|ACL", "chroot"
 #: Its parent is missing too, so no recipe creates it.
 MISSING_CHROOT = "/missing/chroot"
 

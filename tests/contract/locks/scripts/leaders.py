@@ -22,7 +22,7 @@ class Observer:
         case = self.case
         case.ask("ensure_path", case.path)
         earlier = case.children()
-        path = case.ask("create", f"{case.path}/other__lock__", b"other", sequence=True)
+        path = case.ask("create", f"{case.path}/other__lock__", b"other", ephemeral=True, sequence=True)
         for name in earlier:
             case.ask("delete", f"{case.path}/{name}")
         self.leader = ("other", case.ask("exists", path).czxid)
