@@ -178,6 +178,7 @@ class Connection:
         self._is_closed.wait(timeout_s)
 
     def _close(self) -> None:
+        self.client.last_zxid = 0  # or else an emptied server would refuse the client, and its removals never end
         per_client(self.client, Removals).wait()
         with suppress(OSError, KazooException):
             self.client.stop()

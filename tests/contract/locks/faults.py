@@ -54,9 +54,12 @@ def long_outage(world):
 def required_login(world):
     """Restart the server so that it admits only the operator."""
     config = world.servers.directory / "member.toml"
-    config.write_text(f'{config.read_text()}\n[auth]\nrequire = ["digest"]\n')
+    settings = config.read_text()
+    config.write_text(f'{settings}\n[auth]\nrequire = ["digest"]\n')
     world.servers.restart()
     yield
+    config.write_text(settings)
+    world.servers.restart()
 
 
 def emptied_server(world):

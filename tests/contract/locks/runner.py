@@ -10,6 +10,7 @@ import pytest
 
 from tests.contract.locks.table import cases
 from tests.contract.locks.world import Case, World
+from tests.support.waiting import wait_until
 
 
 class Run:
@@ -55,11 +56,23 @@ def play(scene, libraries, directory):
     with ExitStack() as stack:
         world = World(stack, directory, scene.members, scene.min_timeout_s)
         runs = [Run(world, *each, libraries[each[2]]) for each in cases(scene, libraries)]
-        stack.callback(side_by_side, Run.close, runs)
-        side_by_side(Run.advance, runs)
-        for _ in scene.fault(world):
+        earlier = kazoo_connections()
+        try:
             side_by_side(Run.advance, runs)
-        side_by_side(Run.finish, runs)
+            for _ in scene.fault(world):
+                side_by_side(Run.advance, runs)
+            side_by_side(Run.finish, runs)
+        finally:
+            side_by_side(Run.close, runs)
+        report(runs)
+        wait_until(lambda: kazoo_connections() <= earlier, "the clients that recipes have opened end")
+
+
+def kazoo_connections():
+    return {thread for thread in threading.enumerate() if thread.name.endswith("(zk_loop)")}
+
+
+def report(runs):
     if failed := [run for run in runs if run.failure]:
         details = [f"---- {run.name}\n{''.join(traceback.format_exception(run.failure))}" for run in failed]
         summary = [f"{run.name}: {run.failure!r:.300}" for run in failed]

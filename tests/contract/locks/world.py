@@ -32,7 +32,7 @@ class World:
     """One server or a cluster of three, and an operator's `client`, whose session outlasts the test."""
 
     def __init__(self, stack, directory, members, min_timeout_s):
-        self.directory, self.numbers = directory, count()
+        self.stack, self.directory, self.numbers = stack, directory, count()
         config = {"limits": {"session_timeout_min_ms": 1000 * min_timeout_s}}
         self.servers = stack.enter_context(Cluster(members, config) if members > 1 else Server(config))
         self.members = list(self.servers) if members > 1 else [self.servers]
@@ -56,7 +56,7 @@ class Case:
         self.world, self.ask, self.recipe, self._make_library = world, world.ask, recipe, make_library
         self.stack = ExitStack()
         self.relays = [
-            self.stack.enter_context(Proxy(each.api_port if uses_api else each.port)) for each in world.members
+            world.stack.enter_context(Proxy(each.api_port if uses_api else each.port)) for each in world.members
         ]
         self.path = f"/case-{next(world.numbers)}"
         self.cache_file = world.directory / f"{self.path[1:]}.json"
