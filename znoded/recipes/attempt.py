@@ -317,6 +317,7 @@ class Attempt:
                 self._request(lambda: [client.create_async(path, acl=acl)])
                 return True
             with suppress(NoNodeError):
+                self._allow_for(2 * path.count("/"))  # a read and a create for each level
                 self._request(lambda: [client.ensure_path_async(path.rpartition("/")[0], acl)])
                 self._request(lambda: [client.create_async(path, acl=acl)])
                 return True
