@@ -16,6 +16,7 @@ PACKAGE = Path(__file__).parent.parent / "znoded"
 PRIVATE_NAMES = {
     "kazoo.client": {
         "_call",
+        "_child_watchers",
         "_connection",
         "_data_watchers",
         "_live",

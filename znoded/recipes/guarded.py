@@ -34,7 +34,7 @@ class GuardedTransaction:
     def __init__(self, client: Any, node: str, token: int, call: Callable[[Send], Any] | None = None) -> None:
         """`call` sends a request and waits for its result. A lease passes one that stops waiting at its loss."""
         self._client: KazooLike = client
-        self._call = call or per_client(client, Dispatcher).call
+        self._request = call or per_client(client, Dispatcher).call
         self._origin = Origin()
         self._token = token
         self._node = node
@@ -71,14 +71,14 @@ class GuardedTransaction:
         loss of the lease.
         """
         check_process(self._origin, self._node)
-        inheritance = Inheritance(self._client, lambda send: self._call(lambda: [send()]))
+        inheritance = Inheritance(self._client, lambda send: self._request(lambda: [send()]))
         try:
             self._inherit_acls(inheritance)
         except NoNodeError:
             # A lost lock is reported first.
-            GuardedTransaction(self._client, self._node, self._token, self._call).commit()
+            GuardedTransaction(self._client, self._node, self._token, self._request).commit()
             raise
-        results = self._call(lambda: [self._transaction.commit_async()])
+        results = self._request(lambda: [self._transaction.commit_async()])
         if isinstance(results[0], NoNodeError | BadVersionError):
             raise LeaseLost(f"{self._node} with token {self._token} no longer holds its lock")
         for index, result in enumerate(results):

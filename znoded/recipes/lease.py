@@ -116,7 +116,7 @@ class Lease:
         check_process(self._origin, self.node)
         if self.standing is Standing.LOST:
             raise LeaseLost(f"the lease of {self.path} with token {self.token} has ended")
-        return GuardedTransaction(self._client, self.node, self.token, self._call)
+        return GuardedTransaction(self._client, self.node, self.token, self._request)
 
     def wait_until_safe(self, timeout_s: float | None = None) -> bool:
         """Block while lost contact leaves the lock in doubt, for at most `timeout_s`. Return whether it is SAFE."""
@@ -185,7 +185,7 @@ class Lease:
         finally:
             self._paused.discard(changed)
 
-    def _call(self, send: Send) -> Any:
+    def _request(self, send: Send) -> Any:
         """Send a request of a guarded transaction, and wait for its result until the lease is lost.
 
         Then it raises LeaseLost if the request was not sent, and ConnectionLoss if its outcome stays unknown.
