@@ -96,7 +96,8 @@ def test_a_lost_lock_stays_taken_for_its_lock_delay_until_the_release(holder, cl
     assert holder.ask("acquire").isdigit()
     client.delete(f"/lock/{min(client.get_children('/lock'))}")
     assert holder.ask("token").startswith("LostException")
-    assert holder.ask("try-stock", 2) == "false"
+    wait_until(lambda: [name[:10] for name in client.get_children("/lock")] == ["kept-lost-"] * 2, "the placeholders")
+    assert FencedLock(client, "/lock").try_acquire() is None
     assert holder.ask("leader") == "Optional.empty"
     holder.do("release")
     wait_for_znodes(client, 0)

@@ -17,9 +17,13 @@ import org.apache.zookeeper.KeeperException;
 import org.apache.zookeeper.Op;
 import org.apache.zookeeper.OpResult;
 import org.apache.zookeeper.data.ACL;
+import org.apache.zookeeper.proto.CreateRequest;
 
 /** The znodes of one place in a lock's queue. They belong to one session, and their names begin with a random id. */
 final class Contender {
+    /** Differs from the prefix of the server's placeholders, which a client must not delete. */
+    private static final String PLACEHOLDER = "kept-lost-";
+
     final CuratorFramework client;
     final Session session;
     /** The lock's path with the client's namespace. */
@@ -31,6 +35,9 @@ final class Contender {
     private final String id = "fenced-" + UUID.randomUUID().toString().replace("-", "");
     /** Whether a creation was sent that the server has not refused. */
     private volatile boolean mayExist;
+    /** The request for the first znode, whose data and ACL the placeholders get. */
+    private volatile CreateRequest first;
+    private boolean mayHavePlaceholders;
     private Removal removal;
 
     Contender(CuratorFramework client, Session session, String path) {
@@ -82,7 +89,35 @@ final class Contender {
 
     /** Returns the paths of the znodes that may exist, which takes a search if the reply to their creation was lost. */
     CompletableFuture<List<String>> findZnodes(Session current) {
-        return mayExist && names.isEmpty() ? findNames(current).thenApply(this::pathsOf) : completedFuture(znodes());
+        if (mayExist && names.isEmpty()) {
+            return findNames(current).thenApply(this::pathsOf);
+        }
+        List<String> all = new ArrayList<>(names);
+        synchronized (this) {
+            if (mayHavePlaceholders) { // deleted last, since the replacement may still be on its way
+                names.forEach(name -> all.add(PLACEHOLDER + name));
+            }
+        }
+        return completedFuture(pathsOf(all));
+    }
+
+    /** Replaces the znodes that are left with placeholders, which block the lock but hold nothing. */
+    CompletableFuture<Void> replaceWithPlaceholders() {
+        synchronized (this) {
+            if (removal != null) {
+                return completedFuture(null);
+            }
+            mayHavePlaceholders = true;
+        }
+        return session.children(fullPath, null).thenCompose(all -> {
+            List<Op> operations = new ArrayList<>();
+            names.stream().filter(all::contains).forEach(name -> {
+                String placeholder = ZKPaths.makePath(fullPath, PLACEHOLDER + name);
+                operations.add(Op.delete(ZKPaths.makePath(fullPath, name), -1));
+                operations.add(Op.create(placeholder, first.getData(), first.getAcl(), CreateMode.EPHEMERAL));
+            });
+            return operations.isEmpty() ? completedFuture(null) : session.multi(operations).thenApply(done -> null);
+        });
     }
 
     private CompletableFuture<List<String>> findNames(Session current) {
@@ -114,6 +149,7 @@ final class Contender {
             String prefix = ZKPaths.makePath(fullPath, id + marker);
             creates.add((data == null ? create.forPath(prefix) : create.forPath(prefix, data)).get());
         }
+        first = (CreateRequest) creates.get(0).toRequestRecord();
         mayExist = true;
         try {
             names = call.await(session.multi(creates)).stream()

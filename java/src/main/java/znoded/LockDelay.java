@@ -7,7 +7,7 @@ import static java.util.concurrent.TimeUnit.MILLISECONDS;
 import java.math.BigInteger;
 import java.util.concurrent.CompletableFuture;
 
-/** Keeps the znodes of a lost lock for its lock-delay, since the holder may still be at work, and then removes them. */
+/** Blocks a lost lock for its lock-delay, since the holder may still be at work, and then removes its znodes. */
 final class LockDelay {
     private static final String ROOT = "/zookeeper/lock_delay";
     private static final long MAX_DELAY_MS = 60_000;
@@ -21,13 +21,19 @@ final class LockDelay {
         if (!holder.session.isAlive()) {
             return;
         }
-        read(holder.session, holder.fullPath).whenComplete((delayMs, failure) -> {
-            if (Session.isUnanswered(failure)) {
-                Background.TIMER.schedule(() -> leaveAfter(holder), RETRY_PAUSE_MS, MILLISECONDS);
-            } else {
-                Background.TIMER.schedule(holder::leave, failure == null ? delayMs : MAX_DELAY_MS, MILLISECONDS);
-            }
-        });
+        CompletableFuture<Long> delayMs = orIfRefused(read(holder.session, holder.fullPath), MAX_DELAY_MS);
+        delayMs.thenCompose(ms -> ms == 0 ? completedFuture(null) : orIfRefused(holder.replaceWithPlaceholders(), null))
+                .whenComplete((done, unanswered) -> {
+                    if (unanswered == null) {
+                        Background.TIMER.schedule(holder::leave, delayMs.join(), MILLISECONDS);
+                    } else {
+                        Background.TIMER.schedule(() -> leaveAfter(holder), RETRY_PAUSE_MS, MILLISECONDS);
+                    }
+                });
+    }
+
+    private static <T> CompletableFuture<T> orIfRefused(CompletableFuture<T> reply, T value) {
+        return Session.recover(reply, failure -> !Session.isUnanswered(failure), value);
     }
 
     /** A client cannot read the setting from within a chroot, and so assumes the maximum. */

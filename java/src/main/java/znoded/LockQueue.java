@@ -42,7 +42,9 @@ final class LockQueue {
             return new LockQueue(session, waiter, path, waiter.await(session.children(path, watcher)));
         } catch (KeeperException.NoNodeException missing) {
             // ZooKeeper refuses this for a chroot that exists, but is unreadable.
-            if (waiter.await(Session.recover(session.stat("/", null), NoAuthException.class, new Stat())) == null) {
+            Stat root = waiter.await(
+                    Session.recover(session.stat("/", null), NoAuthException.class::isInstance, new Stat()));
+            if (root == null) {
                 throw new FencedMutex.MissingChrootException();
             }
             if (watcher != null && waiter.await(session.stat(path, watcher)) != null) {

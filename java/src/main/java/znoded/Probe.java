@@ -49,7 +49,7 @@ final class Probe {
     private CompletableFuture<String> findLatch(Watcher watcher) {
         CompletableFuture<String> found = holder.session.children(holder.fullPath, watcher)
                 .thenCompose(names -> LockQueue.findLatch(holder.session, holder.fullPath, names));
-        return Session.recover(Session.ifMissing(found, null), KeeperException.NoAuthException.class, null);
+        return Session.recover(Session.ifMissing(found, null), KeeperException.NoAuthException.class::isInstance, null);
     }
 
     /** Returns the czxid of the holder's znodes, or 0 if any is gone or is another one of the same name. */

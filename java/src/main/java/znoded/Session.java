@@ -3,6 +3,7 @@ package znoded;
 import java.util.List;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.CompletionException;
+import java.util.function.Predicate;
 import org.apache.curator.framework.CuratorFramework;
 import org.apache.curator.framework.imps.CuratorFrameworkState;
 import org.apache.zookeeper.AsyncCallback.ChildrenCallback;
@@ -145,13 +146,13 @@ final class Session {
 
     /** Replaces a reply's NoNodeException with a value. */
     static <T> CompletableFuture<T> ifMissing(CompletableFuture<T> reply, T value) {
-        return recover(reply, KeeperException.NoNodeException.class, value);
+        return recover(reply, KeeperException.NoNodeException.class::isInstance, value);
     }
 
     /** Replaces a reply's error of one kind with a value. */
-    static <T> CompletableFuture<T> recover(CompletableFuture<T> reply, Class<? extends Exception> error, T value) {
+    static <T> CompletableFuture<T> recover(CompletableFuture<T> reply, Predicate<Throwable> isKind, T value) {
         return reply.exceptionally(failure -> {
-            if (error.isInstance(cause(failure))) {
+            if (isKind.test(cause(failure))) {
                 return value;
             }
             throw new CompletionException(cause(failure));
