@@ -10,7 +10,7 @@ PACKAGE = ROOT / "znoded"
 #: A package imports only those of earlier layers.
 LAYERS = [
     {"common"},
-    {"jute", "net", "config"},
+    {"jute", "net", "config", "profiles"},
     {"tree", "watches", "zab_raft", "process"},
     {"access"},
     {"status"},

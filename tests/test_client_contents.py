@@ -23,7 +23,7 @@ class Absent:
         if name.split(".")[0] not in {*sys.stdlib_module_names, "znoded", *sys.argv[1:]}:
             raise ModuleNotFoundError(f"No module named {name!r}; import it only where it is used", name=name)
 sys.meta_path.insert(0, Absent)
-import znoded.client.asyncio_io, znoded.fencing, znoded.recipes
+import znoded.client.asyncio_io, znoded.fencing, znoded.profiles.tls_settings, znoded.recipes
 from znoded.testing import Cluster, Server
 for optional in ("import znoded.client.twisted_io", "from znoded.testing import KazooTestCase"):
     try:

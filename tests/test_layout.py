@@ -26,7 +26,7 @@ KEPT_FOLDERS = (
 TEXT_SUFFIXES = {".py", ".toml", ".cfg", ".md", ".service", ".c", ".h", ".java", ".go", ".js", ".sh", ".txt", ""}
 
 MAY_IMPORT = {name: set().union(*LAYERS[:depth]) for depth, layer in enumerate(LAYERS) for name in layer}
-MAY_IMPORT |= dict.fromkeys(LIBRARIES, LAYERS[0])
+MAY_IMPORT |= dict.fromkeys(LIBRARIES, LAYERS[0] | {"profiles"})
 MAY_IMPORT["cli"] |= {"testing", "recipes"}  # for `serve --members` and `lock`
 
 #: The folders of tests/ that belong to no single package.

@@ -16,18 +16,10 @@ from tests.access.handshakes import handshake, server
 from tests.support.pki import PASSWORD, Issued, Pki
 from znoded.access.tls import certificate_identities
 from znoded.common.certificates import certificate_pem, key_pem
+from znoded.common.key_files import Password, TlsFilesError
+from znoded.common.key_stores import AS_CLIENT, AS_SERVER, choose_keys, load_keys, load_trusted, next_change
 from znoded.config import ConfigError, parse
 from znoded.net.tls.contexts import TlsSettings, make_contexts
-from znoded.net.tls.key_stores import (
-    AS_CLIENT,
-    AS_SERVER,
-    Password,
-    TlsFilesError,
-    choose_keys,
-    load_keys,
-    load_trusted,
-    next_change,
-)
 from znoded.testing.certificates import write
 from znoded.tree.acl import SUPER
 

@@ -18,11 +18,11 @@ from tests.access.handshakes import handshake, server
 from tests.support.pki import PASSWORD, Issued, Pki
 from tests.support.waiting import wait_until
 from znoded.access.tls import settings_of, with_tls
+from znoded.common.key_files import Password
 from znoded.config import ConfigError
 from znoded.config.tls_tables import TLS_1_2_SUITES, ServerTlsConfig
 from znoded.net.tls import transport as tls_transport
 from znoded.net.tls.contexts import CIPHERS, TlsFilesError, TlsSettings
-from znoded.net.tls.key_stores import Password
 
 
 @pytest.fixture

@@ -175,6 +175,9 @@ class Wire:
             self.down.send(self.end)
 
     def _arrive(self, data):
+        if data.startswith(b"\x16") and not self.is_multiplexed:  # the start of a TLS handshake, which is no HTTP
+            self.close_at_server()
+            return
         if not self.is_multiplexed:
             head, _, body = data.partition(b"\r\n\r\n")
             self._serve(data, head, body, _http_response)

@@ -14,6 +14,8 @@ from znoded.access.revocation_files import read_list_files
 from znoded.access.tls import settings_of
 from znoded.common.addresses import host_of, is_loopback
 from znoded.common.input_files import read_pem_or_der
+from znoded.common.key_files import is_binary_store
+from znoded.common.key_stores import AS_CLIENT, AS_SERVER, choose_keys, is_for, load_keys, pem_certificates
 from znoded.config import Config
 from znoded.config.checks import listeners
 from znoded.config.tls_tables import CellTlsConfig
@@ -22,15 +24,6 @@ from znoded.net.listen import endpoint_tls
 from znoded.net.rate_limited_log import printable
 from znoded.net.tls.certificate_hosts import host_names, names_host
 from znoded.net.tls.contexts import TlsSettings, make_contexts
-from znoded.net.tls.key_stores import (
-    AS_CLIENT,
-    AS_SERVER,
-    choose_keys,
-    is_binary_store,
-    is_for,
-    load_keys,
-    pem_certificates,
-)
 from znoded.net.tls.revocation import RevocationList, cas_without_list, is_ca, read_lists
 
 _ROLES = {AS_SERVER: "server authentication", AS_CLIENT: "client authentication"}

@@ -7,12 +7,12 @@ import time
 from collections.abc import Mapping
 
 from znoded.access.tls import settings_of
+from znoded.common.key_files import TlsFilesError
 from znoded.config import Config
 from znoded.config.tls_tables import TlsTable
 from znoded.net.blocking import wait_at_start
 from znoded.net.reactor.interface import Reactor
 from znoded.net.tls.deadlines import is_znoded_ca
-from znoded.net.tls.key_stores import TlsFilesError
 from znoded.net.tls.revocation import LIST_FILE, RevocationList, read_lists
 from znoded.net.tls.shared_lists import revocations_of
 

@@ -6,13 +6,13 @@ from typing import Any
 
 from znoded.access.logins import with_superuser
 from znoded.common.asn1 import subject_of
+from znoded.common.key_files import Password
 from znoded.common.login_schemes import X509
 from znoded.common.printed_names import decode_name, parse_name
 from znoded.config import AuthConfig
 from znoded.config.tls_tables import TLS_1_2_SUITES, TLS_1_3_SUITES, TlsTable
 from znoded.net.reactor.interface import Reactor
 from znoded.net.tls.contexts import CIPHERS, ReloadingContext, TlsSettings, subject_rfc2253
-from znoded.net.tls.key_stores import Password
 from znoded.net.tls.transport import TlsFactory
 from znoded.tree.acl import SUPER, Identity
 

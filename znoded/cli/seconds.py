@@ -2,29 +2,25 @@
 
 from __future__ import annotations
 
-import math
 from typing import Any
 
 import click
 
-from znoded.common.units import DURATION_FORM, duration_ms
+from znoded.common.units import duration_ms, parse_seconds
 
 DAY_MS = 86_400_000
 
 
 class Seconds(click.FloatRange):
-    """A click type for a duration in seconds, such as `1.5` or `2h`. Rejects `nan`, which a range check lets pass."""
+    """A click type for a duration in seconds, such as `1.5` or `2h`."""
 
     name = "duration"
 
     def convert(self, value: Any, param: click.Parameter | None, ctx: click.Context | None) -> float:
-        parsed_ms = duration_ms(str(value))
         try:
-            number = float(value) if parsed_ms is None else parsed_ms / 1000
-        except ValueError:
-            number = math.nan
-        if math.isnan(number):
-            self.fail(f"{value!r} is not a number of seconds, or {DURATION_FORM}.", param, ctx)
+            number = parse_seconds(str(value))
+        except ValueError as error:
+            self.fail(f"{error}.", param, ctx)
         seconds: float = super().convert(number, param, ctx)
         return seconds
 

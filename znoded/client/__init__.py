@@ -10,7 +10,7 @@ decodes the response. `sessions.py`, `locks.py` and `txn.py` build on those requ
 from znoded.client.cached_config import CachedConfig
 from znoded.client.client import Client
 from znoded.client.discovery import Discovery
-from znoded.client.errors import ApiError, LockLost, Unavailable
+from znoded.client.errors import ApiError, HandshakeRefused, LockLost, Unavailable
 from znoded.client.locks import Held
 from znoded.client.registration import Registration
 from znoded.client.sessions import Session
@@ -20,6 +20,7 @@ from znoded.common.config_cache import ConfigUnavailable
 from znoded.common.forks import ForkError
 from znoded.common.instances import Instance
 from znoded.common.tenure import Standing
+from znoded.profiles.profile import Profile
 
 __all__ = [
     "ApiError",
@@ -33,12 +34,14 @@ __all__ = [
     "Event",
     "Events",
     "ForkError",
+    "HandshakeRefused",
     "Held",
     "Instance",
     "Item",
     "Leader",
     "LockLost",
     "Page",
+    "Profile",
     "Progress",
     "Registration",
     "Session",

@@ -23,11 +23,11 @@ from znoded.client.calls import MAX_ATTEMPTS_KEPT, Call
 from znoded.client.connections import KEEP_ALIVE, PLAIN_WAITS, RELEASE, REQUEST, TRY, WAIT, Connections
 from znoded.client.discovery import Discovery
 from znoded.client.errors import TRY_ELSEWHERE, ApiError, Unavailable
-from znoded.client.http import Lines, ProtocolError, basic
+from znoded.client.http import Lines, ProtocolError
 from znoded.client.io import Io, Signal
 from znoded.client.keep_alives import KeepAlives
 from znoded.client.locks import FOREVER_S, Held, OnStanding, acquire
-from znoded.client.members import Member, Members, parse_members
+from znoded.client.members import Member, Members, access_of
 from znoded.client.pool import PlainCall
 from znoded.client.registration import Registration
 from znoded.client.retries import MAX_PAUSE_S, Retrier, cause_of
@@ -80,9 +80,9 @@ log = logging.getLogger("znoded.client")
 class Client:
     """A client for one cluster's HTTP API, with automatic failover between members.
 
-    `members` are the API addresses: "HOST:PORT,...", or a list of such strings or of (host, port). `patience_s` is how
-    long a request is retried. That time starts at the first failure, so a request that fails after a long wait for a
-    lock is still retried.
+    `members` is a profile, or the API addresses: "HOST:PORT,...", or a list of such strings or of (host, port).
+    `patience_s` is how long a request is retried. That time starts at the first failure, so a request that fails after
+    a long wait for a lock is still retried.
 
     Any number of tasks may share the client: their calls use up to three connections to a member. If a member does not
     multiplex, each lock wait and stream needs its own connection, and at most `max_plain_waits` lock waits get one.
@@ -107,19 +107,16 @@ class Client:
     ) -> None:
         """Create a client. `user` is (name, password) for digest authentication; `tls` is passed to `io.connect`.
 
-        Raises ValueError if there is no member, an address is malformed, or `max_plain_waits` is below 1.
+        Raises ValueError for no member, a malformed address or profile, or if `max_plain_waits` is below 1.
         """
         if max_plain_waits < 1:
             raise ValueError(f"max_plain_waits is {max_plain_waits}; it must be at least 1")
         self.io = io
         self.patience_s = patience_s
-        self._members = parse_members(members)
+        access = access_of(members, user, tls)
+        self._members = access.members
         random.shuffle(self._members)
-        authorization = None if user is None else basic(*user)
-        rotation = self._members
-        self._new_connections: Callable[[], Connections] = lambda: Connections(
-            io, lambda: rotation[0], tls, authorization, max_plain_waits
-        )
+        self._new_connections = partial(Connections, io, access, max_plain_waits)
         self._own_connections = self._new_connections()
         self._keep_alives = KeepAlives(self)
         #: How many tasks wait for each lock.
@@ -563,6 +560,8 @@ class Client:
     async def _fail_over(self, failed: Member, failure: Exception, retrier: Retrier) -> None:
         """Switch to the next member and back off. Raises Unavailable if the time for retries is over."""
         self.next_member(failed)
+        if not isinstance(failure, ApiError):
+            self._connections.check_handshakes()
         if not await retrier.pause(failure):
             raise Unavailable(f"no member answered within {retrier.timeout_s:g} s: {cause_of(failure)}") from failure
 

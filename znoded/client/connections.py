@@ -3,19 +3,22 @@
 from __future__ import annotations
 
 from collections.abc import Callable
+from contextlib import closing, suppress
 from functools import partial
-from typing import Any, NamedTuple
+from typing import NamedTuple
 
 from znoded.client.calls import CONNECT_TIMEOUT_S, Call
+from znoded.client.errors import HandshakeRefused
 from znoded.client.gate import Gate
 from znoded.client.http import Exchange, ProtocolError
 from znoded.client.io import Io, Stream
-from znoded.client.members import Member
+from znoded.client.members import Access, Member
 from znoded.client.multiplexed import Link
 from znoded.client.pool import Pool
 from znoded.common import multiplex
 from znoded.common.addresses import Address
 from znoded.common.forks import Origin
+from znoded.common.tls_causes import NEEDS_TLS, PROBE_TIMEOUT_S, TLS_RECORDS, Handshakes, client_hello, lasting_cause
 
 #: HTTP statuses of a temporarily failed upgrade. They do not show whether the member supports multiplexing.
 UNAVAILABLE = frozenset((429, 502, 503, 504))
@@ -48,16 +51,15 @@ WAIT = Lane("waits", "waits", 1 << 62, PLAIN_WAITS)
 
 
 class Connections:
-    """The connections of one client in one process. `current` returns the member that the client is using."""
+    """The connections of one client in one process. The client keeps the member that it uses first in `access`."""
 
-    def __init__(
-        self, io: Io, current: Callable[[], Member], tls: Any, authorization: str | None, plain_waits: int
-    ) -> None:
+    def __init__(self, io: Io, access: Access, plain_waits: int) -> None:
         self.origin = Origin()
         self._io = io
-        self._current = current
-        self._tls = tls
-        self._authorization = authorization
+        self._access = access
+        self._handshakes = Handshakes()
+        #: Whether each member that was probed has answered in TLS.
+        self._uses_tls: dict[Member, bool] = {}
         self._links: dict[Member, list[Link]] = {}
         #: The connection pools for members that do not multiplex.
         self._pools: dict[Member, Pool] = {}
@@ -122,6 +124,15 @@ class Connections:
         while self._pools:
             self._pools.popitem()[1].retire()
 
+    def check_handshakes(self) -> None:
+        """Raise HandshakeRefused if the failed connections so far show that the cluster refuses this client."""
+        if self._handshakes.are_refused(self._access.members):
+            members = ",".join(str(Address(*each)) for each in sorted(self._access.members))
+            raise HandshakeRefused(f"cannot connect to {members}: {self._handshakes.cause}")
+
+    def _current(self) -> Member:
+        return self._access.members[0]
+
     def _gate(self, route: Link | Pool, lane: Lane) -> Gate:
         return (self._gates if isinstance(route, Link) else self._plain_gates)[lane]
 
@@ -156,23 +167,47 @@ class Connections:
 
     async def _connect(self, member: Member, timeout_s: float) -> tuple[Stream, Exchange]:
         host, port = member
-        stream = await self._io.within(timeout_s, self._io.connect(host, port, self._tls))
-        return stream, Exchange(str(Address(host, port)), self._authorization)
+        stream = await self._io.within(timeout_s, self._io.connect(host, port, self._access.tls()))
+        return stream, Exchange(str(Address(host, port)), self._access.authorization)
 
     async def _upgrade(self, member: Member) -> Stream | None:
         """Connect and upgrade to the multiplex protocol. Returns None if the member does not support it."""
-        stream, exchange = await self._connect(member, CONNECT_TIMEOUT_S)
+        stream = None
         try:
-            await self._io.within(multiplex.SILENCE_S, _request_upgrade(stream, exchange))
-        except BaseException:
-            stream.close()
+            stream, exchange = await self._connect(member, CONNECT_TIMEOUT_S)
+            try:
+                await self._io.within(multiplex.SILENCE_S, _request_upgrade(stream, exchange))
+            except BaseException:
+                stream.close()
+                raise
+        except (OSError, ProtocolError) as error:
+            was_dropped = stream is not None and not isinstance(error, TimeoutError)
+            cause = lasting_cause(error) or NEEDS_TLS * (was_dropped and await self._needs_tls(member))
+            self._handshakes.failed(member, cause)
             raise
+        self._handshakes.succeeded()
         if exchange.status == 101:
             return stream
         stream.close()
         if exchange.status in UNAVAILABLE:
             raise ProtocolError(f"HTTP status {exchange.status}: the member has too many connections, or a proxy none")
         return None
+
+    async def _needs_tls(self, member: Member) -> bool:
+        """Return whether a member that has dropped a plain connection uses TLS. Asks only at a client's start."""
+
+        async def probe() -> bool:
+            with closing(await self._io.connect(*member, None)) as stream:
+                await stream.write(client_hello())
+                return (await stream.read())[:1] in TLS_RECORDS
+
+        if self._handshakes.has_connected or self._access.tls() is not None:
+            return False
+        if member not in self._uses_tls:
+            self._uses_tls[member] = False
+            with suppress(OSError):
+                self._uses_tls[member] = await self._io.within(PROBE_TIMEOUT_S, probe())
+        return self._uses_tls[member]
 
 
 async def _open(route: Link | Pool, timeout_s: float, on_close: Callable[[], None]) -> Call:

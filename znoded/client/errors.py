@@ -26,5 +26,9 @@ class Unavailable(Exception):
     """No member responded in time. A write may still have taken effect. `__cause__` is the last failure."""
 
 
+class HandshakeRefused(Unavailable):
+    """Most members fail the TLS handshake for a reason that waiting does not cure. The text names it."""
+
+
 class LockLost(Exception):
     """A lock is no longer certain to be held: somebody else may have it."""

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import ssl
 from collections.abc import Callable, Coroutine
 from typing import Any, TypeVar
 
@@ -14,7 +15,7 @@ except ModuleNotFoundError as error:
 from twisted.internet.defer import CancelledError, Deferred
 from twisted.internet.defer import TimeoutError as DeferredTimeout
 from twisted.internet.endpoints import HostnameEndpoint, connectProtocol, wrapClientTLS
-from twisted.internet.error import ConnectingCancelledError
+from twisted.internet.error import ConnectingCancelledError, ConnectionClosed
 from twisted.internet.protocol import Protocol, connectionDone
 from twisted.internet.task import deferLater
 from twisted.internet.threads import deferToThreadPool
@@ -22,8 +23,10 @@ from twisted.python.failure import Failure
 
 from znoded.client.client import Client
 from znoded.client.connections import PLAIN_WAITS
+from znoded.client.io import Stream
 from znoded.client.members import Members
 from znoded.client.sockets import Descriptor
+from znoded.client.tls_stream import TlsStream
 from znoded.common.platforms import elapsed_s
 
 T = TypeVar("T")
@@ -35,6 +38,8 @@ class TwistedStream(Protocol):
     def __init__(self) -> None:
         self._received: list[bytes] = []
         self._has_ended = False
+        #: Why TLS has ended the connection, if it has.
+        self._failure = ""
         self._reader: Deferred[None] | None = None
 
     def connectionMade(self) -> None:
@@ -49,6 +54,7 @@ class TwistedStream(Protocol):
 
     def connectionLost(self, reason: Failure = connectionDone) -> None:
         self._has_ended = True
+        self._failure = "" if reason.check(ConnectionClosed) else repr(reason.value)
         self._wake()
 
     def _wake(self) -> None:
@@ -65,6 +71,8 @@ class TwistedStream(Protocol):
             self._pause(False)
             self._reader = Deferred()
             await self._reader
+        if self._failure and not self._received:
+            raise ConnectionError(self._failure)
         data, self._received = b"".join(self._received), []
         return data
 
@@ -112,8 +120,16 @@ class TwistedIo:
     def __init__(self, reactor: Any) -> None:
         self._reactor = reactor
 
-    async def connect(self, host: str, port: int, tls: Any) -> TwistedStream:
-        """Open a connection. `tls` is None, or the result of `twisted.internet.ssl.optionsForClientTLS`."""
+    async def connect(self, host: str, port: int, tls: Any) -> Stream:
+        """Open a connection. `tls` is None, an `ssl.SSLContext`, or the result of Twisted's `optionsForClientTLS`."""
+        if isinstance(tls, ssl.SSLContext):
+            plain = await self.connect(host, port, None)
+            try:
+                await (secured := TlsStream(plain, tls, host)).handshake()
+            except BaseException:
+                plain.close()
+                raise
+            return secured
         endpoint: Any = HostnameEndpoint(self._reactor, host, port)
         if tls is not None:
             endpoint = wrapClientTLS(tls, endpoint)

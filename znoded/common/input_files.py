@@ -22,6 +22,18 @@ PIPE_CHECK_MS = 500
 #: The start of UTF-16 or UTF-32 text: a byte order mark, or two ASCII characters.
 _WIDE_TEXT = re.compile(rb"\xff\xfe|(\0\0)?\xfe\xff|([\t-~]\0){2}|(\0[\t-~]){2}")
 
+#: Changes when a file is written or replaced; None if there is no file.
+Stamp = tuple[int, ...] | None
+
+
+def stamp_of(path: str) -> Stamp:
+    """Return the stamp of a file, following symbolic links."""
+    try:
+        status = os.stat(path)
+    except OSError:
+        return None
+    return status.st_dev, status.st_ino, status.st_size, status.st_mtime_ns, status.st_ctime_ns
+
 
 def read_bytes(path: str, max_bytes: int) -> bytes:
     """Read a whole file. Raises OSError, also if it is larger than `max_bytes`."""

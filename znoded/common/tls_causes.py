@@ -7,6 +7,8 @@ from collections.abc import Collection, Hashable
 from contextlib import suppress
 
 NEEDS_TLS = "it requires TLS; pass a profile that has the certificates, such as app.toml from `znoded init`"
+#: How long a port may take to show that it uses TLS.
+PROBE_TIMEOUT_S = 1.0
 #: The first byte of a TLS record with an alert, or with a part of the handshake.
 TLS_RECORDS = (b"\x15", b"\x16")
 

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import math
 import re
 
 DURATION_FORM = "a duration with ms, s, m, h or d, such as 10s or 1h30m"
@@ -27,6 +28,17 @@ def duration_ms(text: str) -> int | None:
     units = [unit for _, unit in parts]
     total, rest = divmod(sum(number * unit for number, unit in parts), _BILLION)
     return total if all(units) and units == sorted(set(units), reverse=True) and not rest else None
+
+
+def parse_seconds(text: str) -> float:
+    """Parse a number of seconds, or a duration. Raises ValueError, also for `nan`, which a range check lets pass."""
+    try:
+        number = float(text) if (parsed_ms := duration_ms(text)) is None else parsed_ms / 1000
+    except ValueError:
+        number = math.nan
+    if math.isnan(number):
+        raise ValueError(f"{text!r} is not a number of seconds, or {DURATION_FORM}")
+    return number
 
 
 def size_bytes(text: str) -> int | None:

@@ -2,13 +2,13 @@
 
 from __future__ import annotations
 
-import os
 import time
 from collections.abc import Callable, Hashable, Sequence
 from typing import Any, Generic, TypeVar, cast
 
 from twisted.logger import Logger
 
+from znoded.common.input_files import Stamp, stamp_of
 from znoded.net.blocking import BlockingCall, uses_threads, wait_at_start
 
 CHECK_INTERVAL_S = 1.0
@@ -16,7 +16,6 @@ CHECK_INTERVAL_S = 1.0
 log = Logger()
 
 Value = TypeVar("Value")
-Stamp = tuple[int, ...] | None
 
 _shared: dict[Hashable, Any] = {}
 
@@ -86,7 +85,7 @@ class Reloaded(Generic[Value]):
             log.info("reloaded {subject}", subject=self._subject)
 
     def _stamps(self) -> list[Stamp]:
-        return [_stamp(path) for path in self._paths]
+        return [stamp_of(path) for path in self._paths]
 
 
 class ReloadedSecret(Reloaded[bytes]):
@@ -103,11 +102,3 @@ def shared(key: Hashable, make: Callable[[], Value]) -> Value:
     if key not in _shared:
         _shared[key] = make()
     return cast(Value, _shared[key])
-
-
-def _stamp(path: str) -> Stamp:
-    try:
-        status = os.stat(path)
-    except OSError:
-        return None
-    return status.st_dev, status.st_ino, status.st_size, status.st_mtime_ns, status.st_ctime_ns

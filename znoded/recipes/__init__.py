@@ -12,7 +12,9 @@ from znoded.common.config_cache import ConfigUnavailable
 from znoded.common.forks import ForkError
 from znoded.common.instances import Instance
 from znoded.common.tenure import Standing
+from znoded.profiles.profile import Profile
 from znoded.recipes.cached_config import CachedConfig
+from znoded.recipes.clients import kazoo_client
 from znoded.recipes.discovery import Discovery
 from znoded.recipes.election import FencedElection, Leader
 from znoded.recipes.errors import AcquireCancelled, AcquireTimeout, LatchConflict, LeaseLost, SessionTimeoutUnknown
@@ -38,7 +40,9 @@ __all__ = [
     "Leader",
     "Lease",
     "LeaseLost",
+    "Profile",
     "Registration",
     "SessionTimeoutUnknown",
     "Standing",
+    "kazoo_client",
 ]

@@ -16,7 +16,6 @@ from typing import Any, Generic, Protocol, Self, TypeVar
 
 from znoded.common.config_cache import ConfigCache, ConfigOptions, Znodes, value_of
 from znoded.common.forks import after_fork
-from znoded.common.kazoo_types import KazooLike
 from znoded.recipes.connection import Connection, check_client
 from znoded.recipes.follower import Follower
 from znoded.recipes.subtree import Subtree
@@ -60,10 +59,9 @@ class CachedConfig(Generic[T]):
         jitter_s: float = 1.0,
         timeout_s: float = 10.0,
     ) -> None:
-        check_client(client)
         self._options = ConfigOptions(path, validate, cache_file, on_change, jitter_s, timeout_s)
         self.path: str = self._options.path
-        self._client: KazooLike | str = client
+        self._client = check_client(client)
         self._updater: _Updater[T] | None = None
         #: One mutex per process id, since a child may inherit a locked mutex. Empty until `start`, to allow pickling.
         self._mutexes: dict[int, threading.Lock] = {}

@@ -1,4 +1,4 @@
-"""Provides a recipe with a KazooClient: the application's own, or one that it opens from `"host:port"` and closes."""
+"""Provides a recipe with a KazooClient: the application's own, or one that it opens and closes itself."""
 
 from __future__ import annotations
 
@@ -7,16 +7,15 @@ import time
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager, suppress
 from types import SimpleNamespace
-from typing import Any, TypeVar
+from typing import Any, TypeVar, cast
 
-from kazoo.client import KazooClient
 from kazoo.exceptions import KazooException
-from kazoo.hosts import collect_hosts
 from kazoo.protocol.states import KazooState
 
-from znoded.common.addresses import Address
 from znoded.common.forks import Origin
 from znoded.common.kazoo_types import AsyncResult, KazooLike
+from znoded.profiles.profile import Profile, profile_in
+from znoded.recipes.clients import RETRY, arguments_of, checked_hosts, clone, hosts_of, kazoo_client
 from znoded.recipes.clock import Event
 from znoded.recipes.inherited import is_inherited, note_use, refuse
 from znoded.recipes.refusals import Refusals
@@ -25,37 +24,28 @@ from znoded.recipes.retry import Retry
 CONNECT_TIMEOUT_S = 15.0
 CLOSE_TIMEOUT_S = 5.0
 _POLL_S = 0.005
-_RETRY = {"max_tries": -1, "delay": 0.05, "max_delay": 1.0}
 #: The smaller of Kazoo's two defaults for `max_delay`.
 _KAZOO_MAX_DELAY_S = 60
-_SETTINGS = (
-    "auth_data", "ca", "certfile", "check_hostname", "keyfile", "keyfile_password", "logger", "randomize_hosts",
-    "read_only", "use_ssl", "verify_certs",
-)  # fmt: skip
 
 T = TypeVar("T")
+#: The application's client, or what a recipe opens its own from.
+Source = KazooLike | str | Profile
 
 
-def check_client(client: KazooLike | str) -> None:
-    """Raise ValueError or TypeError for a malformed host list. Note a KazooClient's use, to detect a later fork."""
+def check_client(client: Any) -> Source:
+    """Return what a recipe connects with, from its argument. Raises ValueError or TypeError if that is malformed.
+
+    A profile is read now. A KazooClient's use is noted, to detect a later fork.
+    """
     if isinstance(client, list | tuple | bytes):
-        raise TypeError(f'expected a KazooClient or "HOST:PORT,...", not {type(client).__name__}')
-    if not isinstance(client, str):
-        note_use(client)
-        return
-    try:
-        if "://" in client:
-            raise ValueError("it is a URL")
-        for host, _ in collect_hosts(client)[0]:
-            host.encode("idna")
-    except ValueError as error:
-        raise ValueError(f"{client!r}: expected HOST:PORT[,HOST:PORT...][/CHROOT] ({error})") from None
-
-
-def hosts_of(client: KazooLike) -> str:
-    """Return the client's connect string, "HOST:PORT,...[/CHROOT]"."""
-    hosts = ",".join(str(Address(host, port)) for host, port in client.hosts)
-    return f"{hosts}{client.chroot}"
+        raise TypeError(f'expected a KazooClient, a profile or "HOST:PORT,...", not {type(client).__name__}')
+    if profile := profile_in(client):
+        arguments_of(profile)
+        return profile
+    if isinstance(client, str):
+        return checked_hosts(client)
+    note_use(client)
+    return cast(KazooLike, client)
 
 
 def send_request(client: KazooLike, op: int, body: bytes, decode: Callable[[bytes, int], object]) -> AsyncResult[Any]:
@@ -76,7 +66,7 @@ def cap_backoff(client: KazooLike) -> None:
     def capped(*arguments: Any) -> Any:
         retry = arguments[-1]
         if retry.max_delay >= _KAZOO_MAX_DELAY_S and retry.max_tries in (None, -1):
-            retry.max_delay = _RETRY["max_delay"]
+            retry.max_delay = RETRY["max_delay"]
         return connect(*arguments)
 
     client._connection._connect_attempt = capped
@@ -112,33 +102,21 @@ class Removals:
         return all(each.wait(timeout_s) for each in self.unanswered.copy())
 
 
-def _clone(client: KazooLike) -> KazooLike:
-    """Return a new KazooClient with the same servers and logins, and the default handler, which works on any thread."""
-    new: KazooLike = KazooClient(
-        hosts_of(client),
-        timeout=client._session_timeout / 1000,
-        sasl_options=client._connection.sasl_options,
-        connection_retry=_RETRY,
-        **{name: getattr(client, name) for name in _SETTINGS},
-    )
-    return new
-
-
 class Connection:
-    """Provides a recipe's KazooClient: the application's, or one that it opens from a host string and later closes.
+    """Provides a recipe's KazooClient: the application's, or one that it opens from hosts or a profile, and closes.
 
     A KazooClient that was started before a fork raises ForkError. With `replace_inherited`, a new client with the same
     servers and logins is opened instead.
     """
 
-    def __init__(self, client: KazooLike | str, replace_inherited: bool = False) -> None:
+    def __init__(self, client: Source, replace_inherited: bool = False) -> None:
         self.origin = Origin()
-        if isinstance(client, str):
-            self.client: KazooLike = KazooClient(client, connection_retry=_RETRY)
+        if isinstance(client, str | Profile):
+            self.client: KazooLike = kazoo_client(client)
         elif is_inherited(client):
             if not replace_inherited:
                 refuse()
-            self.client = _clone(client)
+            self.client = clone(client)
         else:
             self.client = client
         self.is_own = self.client is not client
@@ -188,8 +166,8 @@ class Connection:
 
 
 @contextmanager
-def connected(client: KazooLike | str) -> Iterator[KazooLike]:
-    """Yield the given KazooClient, or for a host string a temporary connected client. Raises ConnectionError."""
+def connected(client: Source) -> Iterator[KazooLike]:
+    """Yield the given KazooClient, or else a temporary connected client. Raises ConnectionError."""
     connection = Connection(client)
     try:
         connection.wait()

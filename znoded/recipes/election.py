@@ -14,7 +14,7 @@ from kazoo.protocol.paths import normpath
 from znoded.common.kazoo_types import KazooLike
 from znoded.common.tenure import GRACE_S
 from znoded.recipes.clock import Clock
-from znoded.recipes.connection import Connection, connected
+from znoded.recipes.connection import Connection, check_client, connected
 from znoded.recipes.errors import AcquireCancelled
 from znoded.recipes.follower import Follower
 from znoded.recipes.lease import Lease, OnStanding
@@ -58,10 +58,10 @@ class FencedElection:
         survive_outage: bool = False,
     ) -> None:
         self.path = path
-        self._client: KazooLike | str = client
+        self._client = check_client(client)
         self._identifier = identifier
         self._lock = _Candidacy(
-            client,
+            self._client,
             path,
             identifier,
             grace_s=grace_s,

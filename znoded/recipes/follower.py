@@ -8,7 +8,8 @@ from typing import Any
 from kazoo.exceptions import ConnectionLoss, NoNodeError
 
 from znoded.common.config_cache import OUTAGE_S, RETRY_S, ConfigUnavailable
-from znoded.recipes.connection import Connection, cap_backoff, hosts_of, per_client
+from znoded.recipes.clients import hosts_of
+from znoded.recipes.connection import Connection, cap_backoff, per_client
 from znoded.recipes.retry import Retry
 from znoded.recipes.watching import Watching
 

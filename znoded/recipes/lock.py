@@ -52,9 +52,8 @@ class FencedLock:
         handover_s: float = 0.0,
         survive_outage: bool = False,
     ) -> None:
-        check_client(client)
         self.path = path
-        self._client: KazooLike | str = client
+        self._client = check_client(client)
         self._spec = LockSpec(
             path,
             identifier.encode(),

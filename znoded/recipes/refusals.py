@@ -8,10 +8,8 @@ from typing import Any
 from kazoo.exceptions import AuthFailedError, ConnectionDropped, SASLException, SessionClosedRequireSaslError
 
 from znoded.common.kazoo_types import KazooLike
-from znoded.common.tls_causes import NEEDS_TLS, TLS_RECORDS, Handshakes, client_hello, lasting_cause
-
-#: How long a port may take to show that it uses TLS.
-PROBE_TIMEOUT_S = 1.0
+from znoded.common.tls_causes import NEEDS_TLS, PROBE_TIMEOUT_S, TLS_RECORDS, Handshakes, client_hello, lasting_cause
+from znoded.recipes.clients import OtherCluster
 
 _NO_LOGIN = SessionClosedRequireSaslError, "the server requires a login; pass a profile with auth, or a client with one"
 _WRONG_LOGIN = "the server refuses the login; check its user and its password or ticket"
@@ -69,7 +67,8 @@ class Refusals:
             raise
         except Exception as error:
             failure = error.__context__ or error
-            cause = lasting_cause(failure) or NEEDS_TLS * self._needs_tls((ip, port))
+            cause = str(failure) if isinstance(failure, OtherCluster) else lasting_cause(failure)
+            cause = cause or NEEDS_TLS * self._needs_tls((ip, port))
             self._handshakes.failed((host, port), cause)
             self.last_failure = self._handshakes.cause or str(failure)
             raise

@@ -20,7 +20,7 @@ from kazoo.exceptions import (
 from znoded.common.acl_rule import Use
 from znoded.common.config_cache import check_seconds
 from znoded.common.instances import LEAVE_TIMEOUT_S, Entry
-from znoded.common.kazoo_types import KazooLike, ZnodeStat
+from znoded.common.kazoo_types import ZnodeStat
 from znoded.recipes.connection import Connection, check_client
 from znoded.recipes.follower import Follower
 from znoded.recipes.inheritance import Inheritance
@@ -52,9 +52,8 @@ class Registration:
         payload: object = None,
         timeout_s: float = 10.0,
     ) -> None:
-        check_client(client)
         check_seconds("timeout_s", timeout_s)
-        self._client: KazooLike | str = client
+        self._client = check_client(client)
         self._entry = Entry(path, address, port, id=id, ssl_port=ssl_port, payload=payload, log=log)
         self.instance = self._entry.instance
         self._timeout_s = timeout_s

@@ -19,13 +19,14 @@ from cryptography.hazmat.primitives.hashes import SHA256
 
 from znoded.access.tls import settings_of
 from znoded.common.input_files import read_pem_or_der
+from znoded.common.key_files import Password, is_binary_store
+from znoded.common.key_stores import has_signed, load_keys, load_trusted, pem_certificates
 from znoded.common.metrics.metric import PARENT, Metric, gauge
 from znoded.config import Config
 from znoded.net.blocking import BlockingCall
 from znoded.net.listen import endpoint_tls
 from znoded.net.tls.deadlines import NOTICE_S, Deadline, deadline, is_znoded_ca
 from znoded.net.tls.distinguished_name import quoted_subject
-from znoded.net.tls.key_stores import Password, has_signed, is_binary_store, load_keys, load_trusted, pem_certificates
 from znoded.net.tls.revocation import cas_without_list
 from znoded.net.tls.shared_lists import Revocations
 from znoded.status.clients import Clients

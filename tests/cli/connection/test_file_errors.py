@@ -12,9 +12,10 @@ from cryptography.hazmat.primitives.serialization import (
 from cryptography.x509 import load_pem_x509_certificate
 
 from tests.cli.running import Znoded
-from znoded.cli.connection.tls_settings import Store, TlsSettings
+from znoded.cli.connection.tls_settings import TlsSettings
 from znoded.config.values import bind_addresses
 from znoded.deploy.init.cluster_directory import read_cluster
+from znoded.profiles.tls_settings import Store
 
 
 @pytest.fixture(scope="module")

@@ -74,7 +74,7 @@ def test_the_installed_servers_file_is_the_profile_unless_another_server_may_be_
     files = "certificate = 'member-1.crt', private_key = 'member-1.key', client_ca = 'ca.crt'"
     text = f"member = 1\ndata_dir = '.'\ncluster.members.1.peer = 'zk1:1'\nclient.tls = {{listen = [':7'], {files}}}\n"
     profile.write_text(f"{text}client.listen = []")
-    for module in "options", "profile":
+    for module in "options", "server_profile":
         monkeypatch.setattr(f"znoded.cli.connection.{module}.INSTALLED", str(profile))
     found = connection_of({})
     paths = [str(directory / name) for name in ("ca.crt", "member-1.crt", "member-1.key", "")]

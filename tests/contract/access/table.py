@@ -29,11 +29,15 @@ NOT_CALLED = {
         *_named("znoded.client.Txn.", "when_create_revision when_mod_revision"),
         *_named("znoded.recipes.", "CachedConfig.start CachedConfig.close Discovery GuardedTransaction.check"),
         *_named("znoded.recipes.", "FencedElection.leader FencedElection.observe FencedLock.contenders"),
-        *_named("znoded.recipes.", "Lease.wait_until_over Lease.wait_until_safe"),
+        *_named("znoded.recipes.", "Lease.wait_until_over Lease.wait_until_safe kazoo_client"),
+        *_named("znoded.recipes.Profile.", "get explaining"),
+        *_named("znoded.client.Profile.", "get explaining"),
     ],
     "is a value or an error": [
         *_named("znoded.client.", "ApiError Child.of Children Committed ConfigUnavailable Event.of Events ForkError"),
-        *_named("znoded.client.", "Instance Item.of Leader LockLost Page Progress Standing Unavailable"),
+        *_named(
+            "znoded.client.", "HandshakeRefused Instance Item.of Leader LockLost Page Progress Standing Unavailable"
+        ),
         *_named("znoded.recipes.", "AcquireCancelled AcquireTimeout ConfigUnavailable ForkError Instance Leader"),
         *_named("znoded.recipes.", "LatchConflict LeaseLost SessionTimeoutUnknown Standing"),
     ],

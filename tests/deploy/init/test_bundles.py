@@ -172,6 +172,7 @@ def test_all_the_generated_files():
     for name in "ops", "boss":
         profile = {
             "hosts": "a:2281,[fd00::5]:2281",
+            "api": "a:2380,[fd00::5]:2380",
             "tls_ca": "ca.crt",
             "tls_cert": f"{name}.crt",
             "tls_key": f"{name}.key",

@@ -54,6 +54,7 @@ def test_a_dry_run_names_what_an_update_then_writes(capsys):
         "new.crt",
         "new.key",
         "new.p12",
+        "new.toml",
         "new.password",
     }
     assert mentions(capsys.readouterr().out, " ".join(["new.crt", "znoded.tar", *texts]))

@@ -30,6 +30,7 @@ from znoded.cli.backup.source import BackupSource
 from znoded.cli.subtree.dump_format import BadDump, read_dump
 from znoded.cli.subtree.refusal import Refusal
 from znoded.common.feature_level import UpgradeNeeded
+from znoded.common.key_files import Password, TlsFilesError
 from znoded.jute.checksum import crc32c
 from znoded.jute.primitives import JuteError, encode_buffer
 from znoded.jute.txns import decode_txn
@@ -42,7 +43,6 @@ from znoded.migrate.files.snapshot import Stream, read_snapshot, read_state
 from znoded.migrate.files.txn_log import TxnLog
 from znoded.migrate.live.packets import Kind, PacketReader, encode_packet, encode_sasl
 from znoded.net.tls.contexts import TlsSettings, make_contexts
-from znoded.net.tls.key_stores import Password, TlsFilesError
 from znoded.tree.history.segment import LOOSE_TABLES
 from znoded.zab_raft.core.conf_change import ConfChange
 from znoded.zab_raft.core.messages import Entry, EntryKind, HardState

@@ -11,7 +11,8 @@ from cryptography.hazmat.primitives.serialization import BestAvailableEncryption
 
 from tests.net.tls.certificates import Authority
 from tests.support.pki import PASSWORD
-from znoded.net.tls.key_stores import TlsFilesError, load_keys, load_trusted
+from znoded.common.key_files import TlsFilesError
+from znoded.common.key_stores import load_keys, load_trusted
 
 
 @pytest.mark.parametrize("cipher", ["HmacSHA256AndAES_256", "HmacSHA1AndAES_128", "SHA1AndRC2_40", "SHA1AndDESede"])

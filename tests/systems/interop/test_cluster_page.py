@@ -40,6 +40,10 @@ def ask(operator, port, holder):
         return (certificate, answer) if (answer := link.recv(4)) else None
 
 
+def test_the_libraries(operator):
+    assert int(operator.run(shlex.join([sys.executable, "-c", operator.block("FencedLock")]), "prod"))
+
+
 def test_kazoo(operator):
     operator.run(shlex.join([sys.executable, "-c", operator.block("KazooClient")]), "prod")
     operator.run("znoded stat /from-kazoo --profile admin.toml", "prod")

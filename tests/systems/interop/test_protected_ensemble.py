@@ -15,8 +15,8 @@ from kazoo.client import KazooClient
 
 from tests.support.server_process import ServerProcess, free_port
 from tests.systems.interop.java_programs import zookeeper_class_path
+from znoded.common.key_stores import load_keys, load_trusted
 from znoded.net.tls.contexts import TlsFilesError
-from znoded.net.tls.key_stores import load_keys, load_trusted
 from znoded.testing.certificates import make_certificates
 
 PASSWORD = "store-secret"

@@ -25,7 +25,6 @@ from znoded.cli.cluster.cluster_view import (
 from znoded.cli.cluster.zones import Voter, placement_columns, survives_zone_loss, zone_summary
 from znoded.cli.connection.admin_client import AdminClient, AdminError
 from znoded.cli.connection.options import connection_options
-from znoded.cli.connection.profile import profile_path
 from znoded.cli.connection.stale_files import remedy
 from znoded.cli.connection.zk_client import WORD_TIMEOUT_S, Connection, NamedBy
 from znoded.cli.output import Coloured, is_terminal, json_option, print_fitted, print_json, print_wrapped, warn
@@ -33,6 +32,7 @@ from znoded.common.addresses import Address
 from znoded.common.feature_level import LAST_RELEASE, release_name
 from znoded.common.input_files import read_text
 from znoded.common.units import counted, rough_duration
+from znoded.profiles.file import profile_path
 from znoded.status.health_warnings import ServerMetrics, health_warnings
 from znoded.status.rows import CellRow, ProxyRow
 from znoded.zab_raft.causes import HANDSHAKE_FAILS

@@ -10,11 +10,11 @@ from znoded.admin.responses.discovery import WHOAMI, Caller
 from znoded.cli.connection.admin_client import AdminError
 from znoded.cli.connection.kazoo_handler import dialled_by
 from znoded.cli.connection.options import connection_options
-from znoded.cli.connection.profile import profile_path
 from znoded.cli.connection.zk_client import Connection
 from znoded.cli.output import json_option, print_json, print_table
 from znoded.cli.subtree.access_rights import own_roles, who_am_i
 from znoded.common.addresses import Address
+from znoded.profiles.file import profile_path
 from znoded.tree.acl import SUPER
 
 

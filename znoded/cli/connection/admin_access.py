@@ -23,13 +23,14 @@ from znoded.cli.connection.discovery import successful_results
 from znoded.cli.connection.kazoo_handler import dialled_by
 from znoded.cli.connection.listener_factory import ListenerFactory
 from znoded.cli.connection.servers import OtherCluster
-from znoded.cli.connection.tls_settings import Store, TlsSettings
+from znoded.cli.connection.tls_settings import TlsSettings
 from znoded.cli.connection.zk_client import Connection, NamedBy
 from znoded.cli.output import session_text
 from znoded.cli.retries import Retrier
 from znoded.common.addresses import Address
 from znoded.common.kazoo_types import KazooLike
 from znoded.process.threads import in_background
+from znoded.profiles.tls_settings import Store
 
 T = TypeVar("T")
 

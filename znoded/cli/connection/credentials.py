@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import base64
-import importlib.util
 import os
 import re
 from contextlib import suppress
@@ -13,6 +12,7 @@ import click
 
 from znoded.cli.connection.servers import Server
 from znoded.common.login_schemes import DIGEST, SASL
+from znoded.profiles.logins import kazoo_logins
 
 #: A placeholder for the Authorization header. Each request replaces it with a new Kerberos token.
 NEGOTIATE = "Negotiate"
@@ -26,26 +26,10 @@ class Logins(NamedTuple):
 
     def kazoo_options(self) -> dict[str, Any]:
         """Return the logins as keyword arguments of `KazooClient`. Raises ClickException if one is invalid."""
-        options: dict[str, Any] = {"auth_data": []}
-        for auth in self.auths:
-            scheme, _, secret = auth.rstrip("\r\n").partition(":")
-            user, colon, password = secret.partition(":")
-            if scheme in ("kerberos", SASL.text) and "sasl_options" in options:
-                raise click.ClickException("a connection has only one SASL or Kerberos login")
-            if scheme == "kerberos":
-                if secret:
-                    raise click.ClickException("--auth kerberos takes no value; --kerberos-service names the service")
-                options["sasl_options"] = {"mechanism": "GSSAPI", "service": self.kerberos_service}
-            elif not secret or not secret.isprintable() or (scheme in (DIGEST.text, SASL.text) and not colon):
-                raise click.ClickException("--auth: expected digest:USER:PASSWORD, sasl:USER:PASSWORD or kerberos")
-            elif scheme != SASL.text:
-                options["auth_data"].append((scheme, secret))
-            elif importlib.util.find_spec("puresasl") is None:
-                raise click.ClickException("SASL needs a library: pip install 'znoded[sasl]'")
-            else:
-                sasl = {"mechanism": "DIGEST-MD5", "service": "zookeeper", "principal": "zk-sasl-md5"}
-                options["sasl_options"] = {**sasl, "username": user, "password": password}
-        return options
+        try:
+            return kazoo_logins(self.auths, self.kerberos_service, "--auth", "--kerberos-service")
+        except ValueError as error:
+            raise click.ClickException(str(error)) from error
 
 
 def authorization_of(auth: str | None, data_dir: str | None) -> str | None:

@@ -11,6 +11,7 @@ from znoded.cli.connection.kazoo_handler import CLOSED, ConnectErrors, cause_in
 from znoded.cli.connection.servers import parse_server
 from znoded.cli.output import printable
 from znoded.common.addresses import Address
+from znoded.common.tls_causes import TLS_RECORDS, client_hello
 from znoded.common.word_client import MEMBERS_REQUEST, send_word
 
 DIAGNOSIS_TIMEOUT_S = 2.0
@@ -82,10 +83,7 @@ def why_not_serving(address: tuple[str, int], context: ssl.SSLContext | None) ->
 
 
 def _speaks_tls(address: tuple[str, int]) -> bool:
-    """Return whether the port speaks TLS, by provoking a certificate verification error. Raises OSError."""
+    """Return whether the port answers the start of a TLS handshake. Raises OSError."""
     with socket.create_connection(address, DIAGNOSIS_TIMEOUT_S) as plain:
-        try:
-            ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT).wrap_socket(plain, server_hostname=address[0]).close()
-        except ssl.SSLCertVerificationError:
-            return True
-    return False
+        plain.sendall(client_hello())
+        return plain.recv(1) in TLS_RECORDS

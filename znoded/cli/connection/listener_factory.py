@@ -9,8 +9,9 @@ import click
 
 from znoded.cli.connection.admin_listener import Listener
 from znoded.cli.connection.credentials import authorization_of
-from znoded.cli.connection.tls_settings import Store, TlsSettings
+from znoded.cli.connection.tls_settings import TlsSettings
 from znoded.common.addresses import is_loopback
+from znoded.profiles.tls_settings import Store
 
 
 @dataclass(frozen=True, kw_only=True)

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import io
 import os
-import re
 from collections.abc import Callable, Mapping
 from contextlib import redirect_stderr
 from dataclasses import replace
@@ -18,14 +17,16 @@ from znoded.cli.connection.defaults import DEFAULT_HOSTS, DEFAULT_URL, INSTALLED
 from znoded.cli.connection.stale_files import with_remedy
 from znoded.cli.connection.zk_client import Command, Connection, NamedBy, checked_path
 from znoded.cli.help_sections import ConnectionOption
-from znoded.cli.output import stacked
+from znoded.cli.output import printable, stacked
 from znoded.cli.seconds import Seconds
+from znoded.profiles.file import TIMEOUTS_S, parse_cluster_id, profile_names, profile_path, read_profile
 
 
 def _cluster_id(text: str) -> str:
-    if not re.fullmatch("[0-9a-fA-F]{32}", text):
-        raise click.BadParameter("expected 32 hexadecimal digits, as znoded whoami shows them")
-    return text.lower()
+    try:
+        return parse_cluster_id(text)
+    except ValueError as error:
+        raise click.BadParameter(str(error)) from error
 
 
 _FLAG, _FILE = {"is_flag": True}, {"metavar": "FILE"}
@@ -47,7 +48,7 @@ _OPTIONS: dict[str, tuple[str, Mapping[str, Any]]] = {
     "kerberos_service": ("The servers' principal is NAME/HOST.  [default: zookeeper]", {"metavar": "NAME"}),
     "timeout": (
         "For connecting, each request, and the session.  [default: 10]",
-        {"metavar": "SECONDS", "type": Seconds(0.1, 3600)},
+        {"metavar": "SECONDS", "type": Seconds(*TIMEOUTS_S)},
     ),
     "tls": ("Use TLS. The other TLS options imply it.", _FLAG),
     "tls_ca": ("Trust only these CAs: PEM, PKCS12, JKS.", _FILE),
@@ -112,20 +113,21 @@ def connection_of(flags: Mapping[str, Any]) -> Connection:
 
 
 def _is_installed_default() -> bool:
-    from znoded.cli.connection.profile import is_installed_default
+    from znoded.cli.connection.server_profile import is_installed_default
 
     return is_installed_default(*Connection().addresses)
 
 
 def _profile(name: str) -> dict[str, Any]:
-    from znoded.cli.connection.profile import read_profile  # a command without a profile needs no TOML parser
+    from znoded.cli.connection.server_profile import server_keys
 
-    options = {
-        key: click.Option([flag, field], **settings)
-        for (key, (_, settings)), (field, flag) in zip(_OPTIONS.items(), FLAGS.items(), strict=True)
-        if key != "profile"
-    }
-    return read_profile(name, options) | {"profile": name}
+    try:
+        keys = read_profile(name, server_keys)
+        if not keys.keys() & {"hosts", "admin"}:
+            raise ValueError(f'profile {profile_path(name)}: it names no cluster; add hosts = "HOST:PORT,..."')
+    except ValueError as error:
+        raise click.ClickException(printable(str(error))) from error
+    return {_RENAMED.get(key, key): value for key, value in keys.items() if key in _OPTIONS} | {"profile": name}
 
 
 def connection_options(command: Command) -> Command:
@@ -153,7 +155,6 @@ def admin_options(command: Command) -> Command:
 
 def _complete_profile(typed: str) -> list[str]:
     from znoded.cli.completion import safe_to_offer
-    from znoded.cli.connection.profile import profile_names
 
     return safe_to_offer(name for name in profile_names() if name.startswith(typed))
 

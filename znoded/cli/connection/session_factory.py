@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import importlib.util
 import logging
 import ssl
 import threading
@@ -28,6 +27,7 @@ from znoded.common.addresses import Address
 from znoded.common.kazoo_types import KazooLike
 from znoded.common.login_schemes import OPERATOR
 from znoded.process.threads import in_background
+from znoded.profiles.logins import check_kerberos
 
 #: Discovers the cluster afresh, given a session's addresses and the one that it dialled. None if the servers disagree.
 Rediscover = Callable[[list[Address], Address], Discovery | None]
@@ -70,9 +70,10 @@ class SessionFactory:
         A long-running command gives `rediscover`. Its session reports outages, and accepts a cluster with a new id.
         """
         logins = self._logins.kazoo_options()
-        is_kerberos = logins.get("sasl_options", {}).get("mechanism") == "GSSAPI"
-        if is_kerberos and not all(map(importlib.util.find_spec, ("puresasl", "kerberos"))):
-            raise click.ClickException("a Kerberos login needs libraries: pip install 'znoded[kerberos]'")
+        try:
+            is_kerberos = check_kerberos(logins)
+        except ValueError as error:
+            raise click.ClickException(str(error)) from error
         verify = partial(self._cluster.verify, rediscover=partial(rediscover, everywhere) if rediscover else None)
         handler = Handler(self._tls, verify, len(everywhere), self._timeout_s)
         problems = ConnectErrors(handler)

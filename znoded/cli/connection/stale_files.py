@@ -12,12 +12,11 @@ import click
 from znoded.cli.connection.defaults import INSTALLED
 from znoded.cli.connection.zk_client import Connection, NamedBy
 from znoded.cli.output import printable
+from znoded.profiles.file import profile_path
 
 
 def remedy(connection: Connection, cause: str) -> str:
     """Return a hint on which local settings file or TLS file may have caused the connection error `cause`, or ""."""
-    from znoded.cli.connection.profile import profile_path
-
     path, is_down = profile_path(connection.profile or ""), re.search("cannot connect to|client port:", cause)
     is_running = "not serving" in cause or "certificate" in cause
     if connection.tls_cert and re.search(r"your client certificate (has|was|is not from)[^(]*\(--tls-cert", cause):

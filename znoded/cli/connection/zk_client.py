@@ -28,6 +28,7 @@ from znoded.cli.signals import interrupted_by_sigterm
 from znoded.common.addresses import Address
 from znoded.common.kazoo_types import AsyncResult, KazooLike
 from znoded.common.word_client import send_word
+from znoded.profiles.logins import KERBEROS_SERVICE
 from znoded.tree.paths import check_path
 
 if TYPE_CHECKING:
@@ -91,7 +92,7 @@ class Connection:
     tls_password_file: str | None = None
     tls_ca_password_file: str | None = None
     add_auth: tuple[str, ...] = ()
-    kerberos_service: str = "zookeeper"
+    kerberos_service: str = KERBEROS_SERVICE
     #: The data directory of a member among the hosts. Its operator token gives the session superuser rights.
     token_dir: str | None = None
     admin_urls: str | None = None
@@ -154,7 +155,8 @@ class Connection:
 
     @cached_property
     def _tls(self) -> TlsSettings:
-        from znoded.cli.connection.tls_settings import Store, TlsSettings
+        from znoded.cli.connection.tls_settings import TlsSettings
+        from znoded.profiles.tls_settings import Store
 
         ca = Store("--tls-ca", self.tls_ca, "ZNODED_TLS_CA_PASSWORD", self.tls_ca_password_file)
         own = Store("--tls-cert", self.tls_cert, "ZNODED_TLS_PASSWORD", self.tls_password_file, self.tls_key)

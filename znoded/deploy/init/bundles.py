@@ -16,7 +16,7 @@ from znoded.common.addresses import Address, is_ip_address, is_loopback
 from znoded.config import Config
 from znoded.config.fields import OnProxy, declared_as
 from znoded.config.values import bind_addresses
-from znoded.deploy.init.cluster_file import GROUPS, Cluster, Server, Table
+from znoded.deploy.init.cluster_file import CLUSTER_FILE, GROUPS, Cluster, Server, Table
 from znoded.deploy.init.pki import ANY_PROXY, CA, METRICS_CA
 
 CLIENT_PORT, ADMIN_PORT, METRICS_PORT, API_PORT = 2281, 8080, 7000, 2380
@@ -66,7 +66,8 @@ def generate(
     files |= {f"{PROMETHEUS}/{name}": template(name) for name in ("prometheus-alerts.yml", "grafana-dashboard.json")}
     files |= {name: template(name) for name in ("ansible.cfg", "deploy-plan.yml", "deploy-step.yml", "deploy.yml")}
     files[INVENTORY] = _inventory(cluster, removed)
-    return files | {f"{name}.toml": _profile(cluster, name) for name in cluster.operators}
+    profiles = {f"{name}.toml": _profile(cluster, name) for name in (*cluster.clients, *cluster.operators)}
+    return files | {name: text for name, text in profiles.items() if name.lower() != CLUSTER_FILE}
 
 
 def configuration(cluster: Cluster, server: Server) -> str:
@@ -247,14 +248,21 @@ def _listener(host: str, port: int) -> str:
     return str(Address(host if is_loopback(host) else "", port))
 
 
-def _profile(cluster: Cluster, operator: str) -> str:
-    return f"""\
-# The superuser's profile: znoded status --profile THIS_FILE
-hosts = "{",".join(_addresses(cluster, "member", "client", "tls").values())}"
-tls_ca = "ca.crt"
-tls_cert = "{operator}.crt"
-tls_key = "{operator}.key"
-"""
+def _profile(cluster: Cluster, name: str) -> str:
+    """Return the profile of an operator or an application."""
+    lists = {"hosts": _addresses(cluster, "member", "client", "tls"), "api": _addresses(cluster, "member", "api")}
+    addresses = "".join(
+        f'{key} = "{",".join(each.values())}"\n' for key, each in lists.items() if each or key == "hosts"
+    )
+    use = "The superuser's profile: znoded status --profile THIS_FILE"
+    if name not in cluster.operators:
+        use = f"The profile of {name}, for the Python libraries and the commands. Copy it with the three files below."
+    return f'''\
+# {use}
+{addresses}tls_ca = "ca.crt"
+tls_cert = "{name}.crt"
+tls_key = "{name}.key"
+'''
 
 
 def _inventory(cluster: Cluster, removed: Mapping[str, str]) -> str:

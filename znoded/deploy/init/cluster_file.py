@@ -25,7 +25,7 @@ GROUPS = {"member": "members", "proxy": "proxies"}
 TEMPLATE = """\
 # Describes the cluster. After an edit, roll it out: ansible-playbook deploy.yml
 
-# Each name gets a certificate. Operators are superusers, and get the profile NAME.toml.
+# Each name gets a certificate and the profile NAME.toml. Operators are superusers.
 operators = []
 clients = []
 

@@ -20,7 +20,8 @@ from znoded.deploy.init.bundles import CONFIG_FILE
 from znoded.deploy.init.pki import PUBLIC, write_file
 
 RECORD = "generated.json"
-_SERVER_LIST = re.compile(r'(?:(?<=^hosts = )|(?<=- targets: ))(?:".*?"|\[.*?\])', re.MULTILINE)
+_SERVER_LIST = re.compile(r'(?:(?<=^hosts = )|(?<=^api = )|(?<=- targets: ))(?:".*?"|\[.*?\])', re.MULTILINE)
+_API_LINE = re.compile("^api = .*", re.MULTILINE)
 
 
 def checksum(text: str) -> str:
@@ -131,6 +132,8 @@ def _with_servers(old: str, new: str, hosts: Collection[str]) -> str:
 
     Return "" if the old lists look edited too: they have a host outside `hosts`, or a port that `new` does not use.
     """
+    if not _API_LINE.search(old):
+        new = _API_LINE.sub("", new)
     old_lists, new_lists = _SERVER_LIST.findall(old), _SERVER_LIST.findall(new)
     addresses, new_addresses = (
         re.findall(r"[^\"', ]{2,}", " ".join(each[1:-1] for each in lists)) for lists in (old_lists, new_lists)

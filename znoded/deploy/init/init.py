@@ -58,8 +58,8 @@ def init(
     """Write the files of a production cluster, with mutual TLS, a superuser and backups.
 
     DIRECTORY gets the description cluster.toml, the Ansible playbook deploy.yml, a bundle for each machine (member-N,
-    proxy-N, prometheus), the superuser's profile admin.toml, and the certificate of the client app, or those of
-    --clients. To change the cluster, edit cluster.toml, and run the playbook or --update.
+    proxy-N, prometheus), the superuser's profile admin.toml, and the certificate and profile of the client app, or
+    those of --clients. To change the cluster, edit cluster.toml, and run the playbook or --update.
     For a trial on one machine, give --hosts 127.0.0.1,127.0.0.2,127.0.0.3.
     """
     source = packed_program(program.expanduser()) if program else None
@@ -179,7 +179,7 @@ def _description(pki: Pki, name: str) -> str:
         return f"{pki.path(name, 'toml')}: the superuser's profile; {ADMIN}.p12 is for a browser"
     if hosts := pki.hosts_of(name):
         return f"{pki.path(name).parent}: the bundle for {hosts[0]}"
-    return f"{pki.path(name)}: x509:CN={name}, with {name}.key; {name}.p12 is for Java"
+    return f"{pki.path(name)}: x509:CN={name}, with {name}.key; {name}.toml is for Python, {name}.p12 for Java"
 
 
 def _first_steps(directory: Path, cluster: Cluster) -> Iterator[str]:

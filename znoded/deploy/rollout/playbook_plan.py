@@ -157,7 +157,8 @@ def _query_servers(
 
     It connects with the first connection profile whose file exists, because a newly added operator has none yet.
     """
-    names = [request.profile, *(f"{name}.toml" for name in (*request.targets.operators, *Pki(directory).holders()))]
+    others = [name for name in Pki(directory).holders() if name not in request.targets.clients]
+    names = [request.profile, *(f"{name}.toml" for name in (*request.targets.operators, *others))]
     if (profile := next(filter(Path.is_file, map(directory.joinpath, names)), None)) is None:
         return {}, {}
     survey, clusters = Survey(profile, targets.values()), {}

@@ -43,6 +43,8 @@ class Targets:
     servers: tuple[Target, ...]
     operators: tuple[str, ...]
     is_preview: bool
+    #: The applications, whose profiles are no superuser's.
+    clients: tuple[str, ...] = ()
 
 
 def read_targets(directory: Path, cluster: Cluster, is_preview: bool) -> Targets:
@@ -55,7 +57,7 @@ def read_targets(directory: Path, cluster: Cluster, is_preview: bool) -> Targets
         addresses = tuple(str(Address(host, port)) for port in configuration.client_ports)
         lines = [each for each in configuration.members if f"member-{each.number}" == name and name not in deleted]
         servers.append(Target(name, hosts, addresses, lines[0] if lines else None, name in deleted))
-    return Targets(tuple(servers), tuple(cluster.operators) or (ADMIN,), is_preview)
+    return Targets(tuple(servers), tuple(cluster.operators) or (ADMIN,), is_preview, tuple(cluster.clients))
 
 
 def packed_bundle(directory: Path, server: Target) -> str:

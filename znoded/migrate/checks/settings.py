@@ -18,6 +18,8 @@ from typing import Any, NamedTuple
 from znoded.access.peer_credentials import is_unprotected
 from znoded.common.addresses import is_loopback
 from znoded.common.input_files import MAX_STORE_BYTES, read_bytes
+from znoded.common.key_files import Password, is_binary_store
+from znoded.common.key_stores import load_trusted, pem_certificates
 from znoded.config import Config
 from znoded.config.old_ensemble import MAX_BUFFER_BYTES
 from znoded.config.schema import MAX_CLUSTER_COMMAND_BYTES
@@ -26,7 +28,6 @@ from znoded.config.values import EVERY_WORD, bind_address
 from znoded.config.zoo_cfg import Translation
 from znoded.migrate.checks.named import Check, Problem
 from znoded.net.blocking import BlockingCall
-from znoded.net.tls.key_stores import Password, is_binary_store, load_trusted, pem_certificates
 from znoded.tree.quota import HardLimits
 from znoded.tree.tree import Tree
 

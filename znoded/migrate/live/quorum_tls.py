@@ -8,11 +8,11 @@ from OpenSSL import SSL, crypto
 from twisted.internet.interfaces import IOpenSSLClientConnectionCreator
 from zope.interface import implementer
 
+from znoded.common.key_files import Password
 from znoded.config.old_ensemble import QuorumTls
 from znoded.net.blocking import BlockingCall
 from znoded.net.tls.certificate_hosts import names_host
 from znoded.net.tls.contexts import ReloadingContext, TlsSettings
-from znoded.net.tls.key_stores import Password
 
 
 class QuorumContexts:

@@ -21,24 +21,23 @@ from cryptography.hazmat.primitives.serialization import load_pem_private_key
 from cryptography.x509 import Certificate, load_pem_x509_certificates
 from OpenSSL import SSL, crypto
 from twisted.internet.interfaces import IOpenSSLClientConnectionCreator, IOpenSSLServerConnectionCreator
+from twisted.logger import Logger
 from zope.interface import implementer
 
 from znoded.common.input_files import read_pem_or_der
-from znoded.net.reloaded import Reloaded, shared
-from znoded.net.tls.distinguished_name import subject_rfc2253
-from znoded.net.tls.key_stores import (
+from znoded.common.key_files import Password, TlsFilesError, is_binary_store
+from znoded.common.key_stores import (
     AS_CLIENT,
     AS_SERVER,
     KeyEntry,
-    Password,
-    TlsFilesError,
     choose_keys,
-    is_binary_store,
     load_keys,
     load_trusted,
     next_change,
     pem_certificates,
 )
+from znoded.net.reloaded import Reloaded, shared
+from znoded.net.tls.distinguished_name import subject_rfc2253
 from znoded.net.tls.removed_cas import RemovedCas
 from znoded.net.tls.revocation import DistributionPoints, read_lists
 from znoded.net.tls.trust import TlsConnection, Trust
@@ -56,6 +55,8 @@ VERSIONS = {"TLSv1.2": SSL.TLS1_2_VERSION, "TLSv1.3": SSL.TLS1_3_VERSION}
 VERIFY_MODES = {"need": SSL.VERIFY_PEER | SSL.VERIFY_FAIL_IF_NO_PEER_CERT, "want": SSL.VERIFY_PEER}
 #: Matches the last line of a PEM file that ends inside a BEGIN line or in NUL bytes. OpenSSL treats it as a comment.
 _CUT_OFF = re.compile(rb"-{1,5}|-----B.*|.*\0")
+
+log = Logger()
 
 Loaded = TypeVar("Loaded")
 
@@ -96,7 +97,7 @@ class TlsSettings:
         if self.ca is None:
             return []
         if is_binary_store(self.ca):
-            return load_trusted(self.ca, self.ca_password.read())
+            return load_trusted(self.ca, self.ca_password.read(), lambda text: log.warn("{text}", text=text))
         return list(pem_certificates(_load(read_pem_or_der, self.ca, "the CA certificates to trust")))
 
 

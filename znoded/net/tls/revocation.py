@@ -24,10 +24,10 @@ from cryptography.hazmat.primitives.serialization import Encoding
 from twisted.logger import Logger
 
 from znoded.common.input_files import read_pem_or_der
+from znoded.common.key_files import TlsFilesError
 from znoded.net.blocking import BlockingCall
 from znoded.net.rate_limited_log import printable
 from znoded.net.tls.distinguished_name import quoted_subject
-from znoded.net.tls.key_stores import TlsFilesError
 
 #: The CRL file that `znoded certs --revoke` writes. A server looks for it next to each CA file.
 LIST_FILE = "ca.crl"

@@ -1,4 +1,7 @@
-"""Builds the command line's TLS contexts from the same file formats that the server accepts: PEM, PKCS12 and JKS."""
+"""Builds a client's TLS context from the same file formats that the server accepts: PEM, PKCS12 and JKS.
+
+PEM needs only the standard library. The stores need packages that `znoded-client` leaves out, and load slowly.
+"""
 
 from __future__ import annotations
 
@@ -6,24 +9,13 @@ import os
 import secrets
 import ssl
 import tempfile
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterator
 from contextlib import contextmanager
 from datetime import UTC, datetime
 from pathlib import Path
 
-from cryptography.hazmat.primitives.serialization import BestAvailableEncryption, Encoding, PrivateFormat
-from cryptography.x509 import Certificate
-
 from znoded.common.input_files import MAX_STORE_BYTES, read_text
-from znoded.net.tls.key_stores import (
-    AS_CLIENT,
-    PasswordError,
-    TlsFilesError,
-    choose_keys,
-    is_binary_store,
-    load_keys,
-    load_trusted,
-)
+from znoded.common.key_files import PasswordError, TlsFilesError, is_binary_store
 
 
 def client_context(ca: str | None, ca_password: str) -> ssl.SSLContext:
@@ -33,7 +25,7 @@ def client_context(ca: str | None, ca_password: str) -> ssl.SSLContext:
     if ca is None:
         context.load_default_certs()
     else:
-        with _as_file(_pem(load_trusted(ca, ca_password)) if is_binary_store(ca) else _read(ca)) as path:
+        with _as_file(_trusted_in(ca, ca_password) if is_binary_store(ca) else _read(ca)) as path:
             try:
                 context.load_verify_locations(path)
             except ssl.SSLError as error:
@@ -44,13 +36,7 @@ def client_context(ca: str | None, ca_password: str) -> ssl.SSLContext:
 def load_identity(context: ssl.SSLContext, certificate: str, key: str | None, password: str) -> None:
     """Load the client's certificate and private key into the context. Raises TlsFilesError."""
     if is_binary_store(certificate):
-        entry = choose_keys(load_keys(certificate, password), AS_CLIENT, datetime.now(UTC))[0]
-        password = secrets.token_hex(32)
-        encryption = BestAvailableEncryption(password.encode())
-        chain, private = (
-            _pem(entry.chain),
-            entry.private_key.private_bytes(Encoding.PEM, PrivateFormat.PKCS8, encryption),
-        )
+        chain, private, password = _identity_in(certificate, password)
     else:
         chain = _read(certificate)
         private = _read(key) if key else chain
@@ -80,8 +66,36 @@ def _read(path: str) -> bytes:
     return b"".join(line.strip() + b"\n" for line in text.encode(errors="surrogateescape").splitlines())
 
 
-def _pem(certificates: Iterable[Certificate]) -> bytes:
-    return b"".join(each.public_bytes(Encoding.PEM) for each in certificates)
+def _trusted_in(store: str, password: str) -> bytes:
+    """Return the trusted certificates of a PKCS12 or JKS store as PEM."""
+    with _needing_packages(store):
+        from cryptography.hazmat.primitives.serialization import Encoding
+
+        from znoded.common.key_stores import load_trusted
+
+        return b"".join(each.public_bytes(Encoding.PEM) for each in load_trusted(store, password))
+
+
+def _identity_in(store: str, password: str) -> tuple[bytes, bytes, str]:
+    """Return the client's chain and encrypted key in a PKCS12 or JKS store as PEM, and that key's new password."""
+    with _needing_packages(store):
+        from cryptography.hazmat.primitives.serialization import BestAvailableEncryption, Encoding, PrivateFormat
+
+        from znoded.common.key_stores import AS_CLIENT, choose_keys, load_keys
+
+        entry = choose_keys(load_keys(store, password), AS_CLIENT, datetime.now(UTC))[0]
+    password = secrets.token_hex(32)
+    key = entry.private_key.private_bytes(Encoding.PEM, PrivateFormat.PKCS8, BestAvailableEncryption(password.encode()))
+    return b"".join(each.public_bytes(Encoding.PEM) for each in entry.chain), key, password
+
+
+@contextmanager
+def _needing_packages(store: str) -> Iterator[None]:
+    try:
+        yield
+    except ModuleNotFoundError as error:
+        advice = "use PEM files, or pip install cryptography pyasn1"
+        raise TlsFilesError(f"{store} is a PKCS12 or JKS store: {advice}") from error
 
 
 @contextmanager

@@ -10,7 +10,6 @@ import hmac
 import re
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import suppress
-from dataclasses import dataclass, field
 from datetime import datetime
 from io import BytesIO
 from typing import NamedTuple, TypeVar
@@ -21,9 +20,9 @@ from cryptography.hazmat.primitives.asymmetric.types import PrivateKeyTypes
 from cryptography.hazmat.primitives.serialization import load_der_private_key, pkcs12
 from cryptography.x509 import Certificate, InvalidVersion, load_der_x509_certificate, load_pem_x509_certificate
 from cryptography.x509.oid import ExtendedKeyUsageOID
-from twisted.logger import Logger
 
-from znoded.common.input_files import read_head, read_pem_or_der, read_text
+from znoded.common.input_files import read_pem_or_der
+from znoded.common.key_files import JKS_MAGIC, PasswordError, TlsFilesError
 
 AS_SERVER, AS_CLIENT = ExtendedKeyUsageOID.SERVER_AUTH, ExtendedKeyUsageOID.CLIENT_AUTH
 
@@ -66,43 +65,12 @@ def is_for(certificate: x509.Certificate, role: x509.ObjectIdentifier) -> bool:
     )
 
 
-MAX_PASSWORD_BYTES = 4096
-
-_JKS_MAGIC = bytes.fromhex("feedfeed")
 _JKS_SALT = b"Mighty Aphrodite"
 _JKS_KEY, _JKS_TRUSTED = 1, 2
 _SHA1_BYTES = 20
-_DER_SEQUENCE = b"\x30"
 _PEM_CERTIFICATE = re.compile(rb"-----BEGIN CERTIFICATE-----[^-]*-----END CERTIFICATE-----")
 
-log = Logger()
-
 Opened = TypeVar("Opened")
-
-
-class TlsFilesError(ValueError):
-    """A certificate, private key or CA file cannot be used. The text names it and says why."""
-
-
-class PasswordError(TlsFilesError):
-    """A key or store does not open, and a missing or wrong password may be the cause."""
-
-
-@dataclass(frozen=True, slots=True)
-class Password:
-    """A store's password, given as text or in the file `path`. As in ZooKeeper, the file takes precedence."""
-
-    text: str = field(default="", repr=False)
-    path: str | None = None
-
-    def read(self) -> str:
-        """Return the password, without the white space around it in a file. Raises TlsFilesError."""
-        if not self.path:
-            return self.text
-        try:
-            return read_text(self.path, max_bytes=MAX_PASSWORD_BYTES).strip()
-        except OSError as error:
-            raise TlsFilesError(f"{self.path} cannot be read: {error.strerror}") from error
 
 
 class KeyEntry(NamedTuple):
@@ -110,15 +78,6 @@ class KeyEntry(NamedTuple):
 
     private_key: PrivateKeyTypes
     chain: list[Certificate]
-
-
-def is_binary_store(path: str) -> bool:
-    """Whether a file begins as a JKS or PKCS12 store does."""
-    try:
-        head = read_head(path, len(_JKS_MAGIC))
-    except OSError:
-        return False
-    return head == _JKS_MAGIC or (head.startswith(_DER_SEQUENCE) and head[1:2] >= b"\x80")
 
 
 def load_keys(path: str, password: str = "") -> list[KeyEntry]:
@@ -129,7 +88,9 @@ def load_keys(path: str, password: str = "") -> list[KeyEntry]:
     return keys
 
 
-def load_trusted(path: str, password: str = "") -> list[Certificate]:
+def load_trusted(
+    path: str, password: str = "", warn: Callable[[str], object] = lambda _text: None
+) -> list[Certificate]:
     """Load the trusted certificates of a JKS or PKCS12 store: as in Java, its trusted entries and each key's leaf.
 
     The CAs in a key's chain are not trusted. Raises TlsFilesError.
@@ -138,10 +99,9 @@ def load_trusted(path: str, password: str = "") -> list[Certificate]:
     if not entries and not chains:
         raise TlsFilesError(f"{path} has no certificate to trust")
     if not entries and any(len(chain) > 1 for chain in chains):
-        log.warn(
-            "the trust store {path} has no trusted entry, so it trusts only the certificate of its own key; add the CA "
-            "with keytool -importcert, or use a PEM file of it",
-            path=path,
+        warn(
+            f"the trust store {path} has no trusted entry, so it trusts only the certificate of its own key; add the "
+            "CA with keytool -importcert, or use a PEM file of it"
         )
     return list(dict.fromkeys([*entries, *(chain[0] for chain in chains)]))
 
@@ -158,7 +118,7 @@ def _load(
 ) -> Opened:
     try:
         data = read_pem_or_der(path)
-        parse = from_jks if data.startswith(_JKS_MAGIC) else from_pkcs12
+        parse = from_jks if data.startswith(JKS_MAGIC) else from_pkcs12
         return parse(data, password)
     except OSError as error:
         raise TlsFilesError(f"{path} cannot be read: {error.strerror}") from error
@@ -240,7 +200,7 @@ def _jks(data: bytes, password: str) -> tuple[list[Certificate], list[tuple[byte
     secret, body = password.encode("utf-16-be"), data[:-_SHA1_BYTES]
     if password and not hmac.compare_digest(_sha1(secret + _JKS_SALT + body), data[-_SHA1_BYTES:]):
         raise PasswordError("the password is wrong, or the file is damaged")
-    stream = BytesIO(body[len(_JKS_MAGIC) :])
+    stream = BytesIO(body[len(JKS_MAGIC) :])
     has_types = _number(stream, 4) > 1
 
     def certificate() -> Certificate:
