@@ -9,6 +9,7 @@ import sys
 import pytest
 
 from tests.support.environments import CLIENT, ROOT, Environment, client_environment
+from tests.support.trial_machine import trial_machine
 from znoded import __version__
 from znoded.testing import Server
 
@@ -81,6 +82,20 @@ def test_it_brings_four_packages_and_no_server(alone):
     assert not (alone.bin / "znoded").exists()
     assert "No module named 'znoded.server'" in alone.run(alone.python, "-c", "import znoded.server").stderr
     assert "znoded-client has no command" in alone.run(alone.python, "-m", "znoded").stderr
+
+
+def test_the_examples_run_against_a_cluster_from_init_by_a_profile(alone, tmp_path):
+    with trial_machine(tmp_path) as machine:
+        machine.run("znoded init prod --hosts 127.0.0.1,127.0.0.2,127.0.0.3")
+        machine.run("for n in 1 2 3; do start prod/member-$n; done; soon znoded status --profile prod/admin.toml")
+        machine.run("mkdir app && cp prod/{app.toml,app.crt,app.key,ca.crt} app")
+        printed = ""
+        for page in "fencing", "service-discovery":
+            program = "\n".join(examples_of(f"develop/{page}.md"))
+            (tmp_path / "example.py").write_text(re.sub(r"127\.0\.0\.1:\d+", "app/app.toml", program))
+            printed += machine.run(f"{alone.python} example.py")
+    assert re.search(r"led in epoch \d+\n", printed)
+    assert printed.endswith("10.0.0.7 8000 a\n['10.0.0.8:8000']\n")
 
 
 def test_the_examples_of_the_discovery_page_run(alone):

@@ -169,7 +169,7 @@ def test_the_servers_of_a_trial_listen_at_their_own_addresses():
 def test_all_the_generated_files():
     files = generated()
     assert list(files)[-2:] == ["ops.toml", "boss.toml"]
-    for name in "ops", "boss":
+    for name in "ops", "boss", "app":
         profile = {
             "hosts": "a:2281,[fd00::5]:2281",
             "api": "a:2380,[fd00::5]:2380",

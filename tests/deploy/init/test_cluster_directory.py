@@ -182,6 +182,20 @@ def test_edited_lists_follow_the_members_unless_a_profile_names_a_proxy():
     assert mentions(files.text("admin.toml") + files.text("admin.toml.new"), "a:2281,p:2281 a:2281,c:2281")
 
 
+@pytest.mark.parametrize("api", ["", 'api = "a:2380,c:2380"\n'])
+def test_an_edited_profile_follows_the_members_with_or_without_api(api):
+    if not api:
+        edit("admin.toml", 'api = "a:2380,b:2380"\n', "")
+    edit("admin.toml", "tls_ca", "timeout = 3\ntls_ca")
+    edit("cluster.toml", '"b"', '"c"')
+    assert f'hosts = "a:2281,c:2281"\n{api}timeout = 3\n' in plan_update(HERE).files.text("admin.toml")
+
+
+def test_a_client_called_cluster_gets_no_profile():
+    edit("cluster.toml", "clients = [", 'clients = ["cluster", ')
+    assert "[members]" in plan_update(HERE).files.text("cluster.toml")
+
+
 def test_a_history_gains_a_line_whenever_its_bundle_changes():
     def write(program=None):
         return cluster_directory.write(HERE, cluster, SERVERS, GeneratedFiles(HERE), program)
