@@ -72,7 +72,7 @@ def test_changes_during_the_jitter_are_read_at_once(world, make, seen, monkeypat
         put(world, "/app/db/n", value)
     assert state(config) == (7, False, None)
     world.run(3)
-    assert (state(config), len(seen), len(world.requests("get"))) == ((9, True, None), 2, 2)
+    assert (state(config), len(seen), len(world.requests("range"))) == ((9, True, None), 2, 2)
 
 
 @pytest.mark.parametrize("fault", ["rejected", "deleted", "unreadable", "large"])

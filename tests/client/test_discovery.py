@@ -163,14 +163,6 @@ def test_a_slow_callback_skips_to_the_latest_list(world):
     assert (len(found.instances), len(sizes) < 5) == (100, True)
 
 
-def test_a_later_change_drops_an_instance_whose_deletion_was_hidden(world, found):
-    register(world)
-    found._cache.accepted = ({**found._cache.accepted[0], "hidden": b'{"id": "hidden"}'}, ())
-    world.run(61)
-    register(world, id="new")
-    assert [each.id for each in found.instances] == ["h:1", "new"]
-
-
 def test_a_close_ends_the_wait_of_a_start(world, caplog):
     cut(world)
     registration, found = world.client.register(PATH, "h", 1), world.client.discover(PATH)

@@ -10,7 +10,7 @@ from kazoo.security import make_digest_acl
 from tests.recipes.conftest import TOML
 from tests.support.server_process import ServerProcess
 from tests.support.waiting import WAIT_TIMEOUT_S, wait_until
-from znoded.common import config_cache, config_file
+from znoded.common import config_cache, config_file, following
 from znoded.recipes import CachedConfig, ConfigUnavailable, follower, subtree
 
 
@@ -24,11 +24,11 @@ def config_of(client, path, **options):
 
 @pytest.fixture(autouse=True)
 def quick_retries(monkeypatch):
-    monkeypatch.setattr(follower, "RETRY_S", 0.05)
+    monkeypatch.setattr(following, "RETRY_S", 0.05)
 
 
 def test_it_follows_the_whole_subtree(server, client, path, monkeypatch):
-    monkeypatch.setattr(follower, "RETRY_S", 10 * WAIT_TIMEOUT_S)
+    monkeypatch.setattr(following, "RETRY_S", 10 * WAIT_TIMEOUT_S)
     client.create(f"{path}/db/host", b"a", makepath=True)
     with config_of(server.address, path) as config:
         assert config.value == {"db": b"", "db/host": b"a"}

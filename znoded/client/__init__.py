@@ -16,7 +16,7 @@ from znoded.client.registration import Registration
 from znoded.client.sessions import Session
 from znoded.client.txn import Committed, Txn
 from znoded.client.values import Child, Children, Event, Events, Item, Leader, Page, Progress
-from znoded.common.config_cache import ConfigUnavailable
+from znoded.common.following import ConfigUnavailable
 from znoded.common.forks import ForkError
 from znoded.common.instances import Instance
 from znoded.common.tenure import Standing

@@ -3,14 +3,12 @@
 from __future__ import annotations
 
 import logging
-from collections.abc import AsyncIterator
 from functools import partial
-from typing import TYPE_CHECKING, Generic, Self, TypeVar
+from typing import TYPE_CHECKING, Generic, Protocol, Self, TypeVar
 
-from znoded.client.errors import ApiError
-from znoded.client.follower import Follower, wait_for
-from znoded.client.values import Children, Events, decoded
-from znoded.common.config_cache import ConfigCache, ConfigOptions, ConfigUnavailable, Znodes, check_size, value_of
+from znoded.client.follower import Follower, Round, wait_for
+from znoded.client.subtree import Subtree
+from znoded.common.config_cache import ConfigCache, ConfigOptions, Znodes, value_of
 
 if TYPE_CHECKING:
     from znoded.client.client import Client
@@ -20,6 +18,13 @@ T = TypeVar("T")
 log = logging.getLogger("znoded.client")
 
 
+class Reader(Protocol):
+    """Reads the znodes of a cache."""
+
+    async def read(self, current: Round, /) -> tuple[Znodes, int]:
+        """Return the znodes by their relative paths, and the revision up to which they have all changes."""
+
+
 class CachedConfig(Generic[T]):
     """Caches the last valid value of a subtree. `Client.cached_config` makes one; `async with` starts and closes it."""
 
@@ -27,48 +32,44 @@ class CachedConfig(Generic[T]):
         self.path = options.path
         self._client = client
         self._options = options
-        self._cache = ConfigCache(options, log)
-        self._ready = client.io.signal()
-        watch = partial(client.watch, prefix=self.path, timeout_s=0)
-        self._follower = Follower(client.io, watch, self._refresh, self._fail, options.jitter_s)
+        self._updater: _Updater[T] | None = None
 
     @property
     def value(self) -> T:
         """The last good value, from memory. Raises ConfigUnavailable before `start`."""
-        return value_of(self._cache, self.path)
+        return value_of(self._updater.cache if self._updater else None, self.path)
 
     @property
     def is_current(self) -> bool:
         """Whether the value is believed up to date: the watch is open, and no change is unread or invalid."""
-        return self._follower.is_connected and not self._follower.is_stale
+        return self._updater is not None and self._updater.follower.is_current
 
     @property
     def error(self) -> Exception | None:
         """The reason why the value cannot be refreshed, such as an outage or an error from `validate`; else None."""
-        return self._cache.error
+        return self._updater.cache.error if self._updater else None
 
     async def start(self) -> Self:
         """Start following the subtree, and wait until there is a value from the cluster or else from the cache file.
 
-        Raises ConfigUnavailable if there is neither after `timeout_s`.
+        Raises ConfigUnavailable if there is neither after `timeout_s`, or at once if the cluster refuses the client.
         """
-        if self._follower.is_closed:
-            self._cache, self._ready = ConfigCache(self._options, log), self._client.io.signal()
-            self._follower.start()
+        if self._updater is None or self._updater.follower.is_closed:
+            cache = ConfigCache(self._options, log)
+            self._updater = _Updater(self._client, self._options, self._new_reader(cache), cache)
+            self._updater.follower.start()
+        updater = self._updater
         try:
-            if self._cache.accepted is None:
-                saved = await self._client.io.in_thread(self._cache.read_file) if self._options.file else None
-                await wait_for(self._client.io, self._ready, self._cache.load(saved))
-                self._cache.fall_back()
+            await updater.wait_for_value()
         except BaseException:
-            await self.close()
+            updater.close()
             raise
         return self
 
     async def close(self) -> None:
         """Stop following the subtree. The last value remains readable."""
-        self._follower.close()
-        self._ready.set()
+        if self._updater is not None:
+            self._updater.close()
 
     async def __aenter__(self) -> Self:
         return await self.start()
@@ -76,51 +77,51 @@ class CachedConfig(Generic[T]):
     async def __aexit__(self, *_: object) -> None:
         await self.close()
 
-    async def _refresh(self, changes: Events | None) -> int | None:
-        cache = self._cache
-        znodes, revision = await self._read(changes)
-        valid = cache.validated(znodes)
-        is_saved = not cache.needs_saving(znodes) or await self._client.io.in_thread(partial(cache.save, znodes))
-        cache.error, self._follower.is_stale = None, False
-        cache.publish(valid)
-        self._ready.set()
-        return revision if is_saved else None
+    def _new_reader(self, _cache: ConfigCache[T]) -> Reader:
+        return Subtree(self._client, self.path)
 
-    def _fail(self, error: Exception) -> None:
-        self._cache.fail(error)
-        if self._cache.can_start:
+
+class _Updater(Generic[T]):
+    """Keeps a CachedConfig's value up to date in the background, from one `start` until `close`."""
+
+    def __init__(self, client: Client, options: ConfigOptions[T], reader: Reader, cache: ConfigCache[T]) -> None:
+        self.cache = cache
+        self._io = client.io
+        self._has_file = options.file is not None
+        self._reader = reader
+        self._loaded, self._ready = client.io.signal(), client.io.signal()
+        #: How long a start waits for the first read; None until the file is loaded.
+        self._wait_s: float | None = None
+        watch = partial(client.watch, prefix=options.path, timeout_s=0)
+        self.follower = Follower(client.io, watch, self._refresh, self._fail, options.jitter_s)
+
+    async def wait_for_value(self) -> None:
+        """Load the file, and wait for the first read. Raises ConfigUnavailable if neither gives a value."""
+        if self._wait_s is None:
+            saved = await self._io.in_thread(self.cache.read_file) if self._has_file else None
+            if self._wait_s is None:  # another start may have loaded it meanwhile
+                self._wait_s = self.cache.load(saved)
+                self._loaded.set()
+        if self.cache.accepted is None:
+            await wait_for(self._io, self._ready, self._wait_s)
+            self.cache.fall_back()
+
+    def close(self) -> None:
+        self.follower.close()
+        self._ready.set()
+
+    async def _refresh(self, current: Round) -> None:
+        await self._loaded.wait()
+        cache = self.cache
+        znodes, revision = await self._reader.read(current)
+        valid = cache.validated(znodes)
+        is_saved = not cache.needs_saving(znodes) or await self._io.in_thread(partial(cache.save, znodes))
+        if not self.follower.is_closed:  # `validate` may have closed it
+            cache.error = None
+            cache.publish(valid, partial(self.follower.succeeded, revision, len(znodes), is_saved))
             self._ready.set()
 
-    async def _read(self, _changes: Events | None) -> tuple[Znodes, int]:
-        """Return the subtree at one revision, and that revision. The root is included only if it has data.
-
-        Neither the changes nor a range would do: both leave out an unreadable key, and so part of a transaction.
-        """
-        try:
-            first = await self._client.call("get", {"key": self.path})
-        except ApiError as error:
-            if error.code == "no_such_key":
-                raise ConfigUnavailable(f"{self.path} does not exist") from None
-            raise
-        root, revision, cut = decoded(first["item"]["value"]), first["revision"], len(self.path.rstrip("/")) + 1
-        values, parents, size_bytes = {}, [self.path], len(root)
-        while parents:
-            async for page in pages(self._client, parents.pop(), revision):
-                for child in page.children:
-                    if child.item is None:
-                        raise ConfigUnavailable(f"the ACL of {child.key} does not let this client read it")
-                    values[child.key[cut:]] = child.item.value
-                    size_bytes += len(child.item.value)
-                    if child.child_count:
-                        parents.append(child.key)
-                check_size(self.path, len(values) + 1, size_bytes)
-        return dict(sorted((values | {"": root} if root else values).items())), revision
-
-
-async def pages(client: Client, key: str, revision: int | None = None) -> AsyncIterator[Children]:
-    """Yield all children of `key` in pages of one revision."""
-    page = await client.children(key, limit=1000, revision=revision)
-    yield page
-    while page.more:
-        page = await client.children(key, limit=1000, after=page.children[-1].key, revision=page.revision)
-        yield page
+    def _fail(self, error: Exception) -> None:
+        self.cache.fail(error)
+        if self.cache.is_start_decided:
+            self._ready.set()

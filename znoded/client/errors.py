@@ -29,6 +29,8 @@ class Unavailable(Exception):
 class HandshakeRefused(Unavailable):
     """Most members fail the TLS handshake for a reason that waiting does not cure. The text names it."""
 
+    code = "handshake_refused"
+
 
 class LockLost(Exception):
     """A lock is no longer certain to be held: somebody else may have it."""

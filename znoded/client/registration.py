@@ -9,19 +9,16 @@ from itertools import count
 from typing import TYPE_CHECKING, Self
 
 from znoded.client.errors import ApiError, Unavailable
-from znoded.client.follower import Follower, wait_for
+from znoded.client.follower import Follower, Round, is_outage, wait_for
 from znoded.client.retries import Retrier
 from znoded.client.sessions import Session
 from znoded.client.txn import Acl
-from znoded.client.values import Events
 from znoded.common.config_cache import check_seconds
+from znoded.common.following import ABORT_TIMEOUT_S, is_transient
 from znoded.common.instances import LEAVE_TIMEOUT_S, Entry
 
 if TYPE_CHECKING:
     from znoded.client.client import Client
-
-#: The errors that do not fail a start, since a retry may cure them.
-PASSING = ("session_expired", "outcome_unknown", "rate_limited", "tenant_moving")
 
 
 class Registration:
@@ -48,8 +45,7 @@ class Registration:
         self._session: Session | None = None
         self._answered = client.io.signal()
         self._refusal: Exception | None = None
-        watch = partial(client.watch, key=entry.path, timeout_s=0)
-        self._follower = Follower(client.io, watch, self._register, self._fail)
+        self._follower = self._new_follower()
 
     @property
     def is_registered(self) -> bool:
@@ -64,31 +60,28 @@ class Registration:
     async def start(self) -> Self:
         """Register the instance. In an outage, return after `timeout_s`, and go on trying in the background.
 
-        Raises ApiError if the server refuses the key, and ValueError if a persistent one has its name.
+        Raises ApiError if the server refuses the login or the key, HandshakeRefused if the TLS handshake fails, and
+        ValueError if a persistent key has the name.
         """
         if not self._follower.is_closed:
             return self
         self._entry = entry = self._entry.renewed()
         self._answered, self._refusal = self._client.io.signal(), None
+        self._follower = self._new_follower()
         self._follower.start()
         try:
             if not await wait_for(self._client.io, self._answered, self._timeout_s):
                 entry.fail(entry.error or Unavailable(f"no answer from the cluster within {self._timeout_s:g} s"))
             elif self._refusal:
                 raise self._refusal
-        except BaseException:
-            await self.close()
+        except BaseException as error:
+            await self._close(LEAVE_TIMEOUT_S if error is self._refusal else ABORT_TIMEOUT_S)
             raise
         return self
 
     async def close(self) -> None:
         """Remove the instance, unless another has replaced it. In an outage that goes on in the background."""
-        self._follower.close()
-        self._answered.set()
-        session, self._session = self._session, None
-        if session is not None:
-            with suppress(TimeoutError):
-                await self._client.io.within(LEAVE_TIMEOUT_S, session.close())
+        await self._close(LEAVE_TIMEOUT_S)
 
     async def __aenter__(self) -> Self:
         return await self.start()
@@ -96,10 +89,22 @@ class Registration:
     async def __aexit__(self, *_: object) -> None:
         await self.close()
 
-    async def _register(self, changes: Events | None) -> int:
+    def _new_follower(self) -> Follower:
+        watch = partial(self._client.watch, key=self._entry.path, timeout_s=0)
+        return Follower(self._client.io, watch, self._register, self._fail)
+
+    async def _close(self, timeout_s: float) -> None:
+        self._follower.close()
+        self._answered.set()
+        session, self._session = self._session, None
+        if session is not None:
+            with suppress(TimeoutError):
+                await self._client.io.within(timeout_s, session.close())
+
+    async def _register(self, current: Round) -> None:
         """Create the key if it is missing, or replace it in one transaction, so that the instance is never absent."""
         entry = self._entry
-        entry.is_listed &= changes is not None
+        entry.is_listed &= not current.is_reconnected
         if self._session is None or self._session.is_lost:
             self._session = await self._open_session()
         session, retrier = self._session, Retrier(self._client.io, name=f"the registration of {entry.path}")
@@ -121,11 +126,11 @@ class Registration:
                 raise
             if done.succeeded:
                 entry.written()
+        self._follower.succeeded(item.mod_revision if item else 0)
         self._answered.set()
-        return item.mod_revision if item else 0
 
     def _fail(self, error: Exception) -> None:
         self._entry.fail(error)
-        if not isinstance(error, Unavailable) and not (isinstance(error, ApiError) and error.code in PASSING):
+        if not is_outage(error) and not is_transient(error):
             self._refusal = error
             self._answered.set()

@@ -15,6 +15,7 @@ from types import MappingProxyType
 from typing import Generic, TypeVar, cast
 
 from znoded.common import config_file
+from znoded.common.following import ConfigUnavailable, is_refusal
 
 T = TypeVar("T")
 #: The data of each znode, by its path relative to the root.
@@ -24,14 +25,6 @@ MAX_ZNODES = 10_000
 MAX_BYTES = 16 << 20
 #: How long `start` waits for the cluster's value if a saved value is available as a fallback.
 SAVED_TIMEOUT_S = 2.0
-#: The delay before a failed refresh is retried. A timer is needed, since the cause may end without a watch event.
-RETRY_S = 2.0
-#: How long the client may be disconnected before `error` reports an outage. Longer than a failover.
-OUTAGE_S = 5.0
-
-
-class ConfigUnavailable(Exception):
-    """A CachedConfig or a Discovery has no value, or cannot read a new one."""
 
 
 def check_size(root: str, count: int, size_bytes: int) -> None:
@@ -82,28 +75,42 @@ class ConfigOptions(Generic[T]):
 class ConfigCache(Generic[T]):
     """Holds the last accepted value of a subtree, from one `start` until `close`.
 
-    The file names the path with its `chroot`, so that all clients can share it. `accepted` is a value that a forked
-    process inherits.
+    The file names the path with its `chroot`, so that all clients can share it. A forked process goes on with the value
+    of the cache that it has `inherited`.
     """
 
     def __init__(
-        self, options: ConfigOptions[T], log: logging.Logger, chroot: str = "", accepted: tuple[Znodes, T] | None = None
+        self, options: ConfigOptions[T], log: logging.Logger, chroot: str = "", inherited: ConfigCache[T] | None = None
     ) -> None:
-        self.accepted = accepted
+        self.accepted: tuple[Znodes, T] | None = inherited.accepted if inherited else None
+        #: Identifies the znode above a service. It is saved with the value.
+        self.parent: str | None = inherited.parent if inherited else None
         self.error: Exception | None = None
         self._options = options
         self._log = log
         self._path = options.path
         self._full_path = (chroot + options.path).rstrip("/") or "/"
-        self._fallback = accepted
-        self._saved = accepted[0] if accepted else None
+        self._fallback = self.accepted
+        self._saved = (self.accepted[0], self.parent) if self.accepted else None
+        #: The last exception of `validate`, which is no refusal whatever its type.
+        self._rejection: Exception | None = None
 
     @property
-    def can_start(self) -> bool:
-        """Whether `start` need not wait any longer, now that a read has ended."""
-        return self.accepted is not None or self._fallback is not None
+    def last_good(self) -> Znodes:
+        """The znodes that the application has, or would get from the file."""
+        valid = self.accepted or self._fallback
+        return valid[0] if valid else {}
 
-    def read_file(self) -> Znodes | Exception | None:
+    @property
+    def is_start_decided(self) -> bool:
+        """Whether `start` need not wait any longer, now that a read has ended: it has a value, or a refusal."""
+        return self.accepted is not None or self._fallback is not None or self._is_refused
+
+    @property
+    def _is_refused(self) -> bool:
+        return self.error is not None and self.error is not self._rejection and is_refusal(self.error)
+
+    def read_file(self) -> config_file.Saved | Exception | None:
         """Return the znodes in the file, or why they cannot be used; None if there is no file or no need of it."""
         file = self._options.file
         if file is None or self._fallback is not None:
@@ -113,14 +120,17 @@ class ConfigCache(Generic[T]):
         except Exception as error:
             return error if os.path.exists(file) else None
 
-    def load(self, saved: Znodes | Exception | None) -> float:
-        """Take the result of `read_file` as the fallback if it is valid. Return how long `start` waits for a read."""
+    def load(self, saved: config_file.Saved | Exception | None) -> float:
+        """Take the result of `read_file` as the fallback if it is valid. Return how long `start` waits for a read.
+
+        Call this before the first read, which may need to know the `last_good` value.
+        """
         try:
             if isinstance(saved, Exception):
                 raise saved
             if saved is not None:
                 self._fallback = self.validated(saved)
-                self._saved = saved if self._saved is None else self._saved  # a newer value may be saved by now
+                self._saved, self.parent = (saved, saved.parent), saved.parent
         except Exception as error:
             self._log.warning("%s: ignoring %s: %r", self._path, self._options.file, error)
         return min(self._options.timeout_s, SAVED_TIMEOUT_S if self._fallback else math.inf)
@@ -131,8 +141,8 @@ class ConfigCache(Generic[T]):
             return
         cause = repr(self.error) if self.error else "no answer from the cluster"
         if self._fallback is None:
-            message = f"no value of {self._path} within {self._options.timeout_s:g} s, and none is saved: {cause}"
-            raise ConfigUnavailable(message) from self.error
+            waited = "" if self._is_refused else f" within {self._options.timeout_s:g} s"
+            raise ConfigUnavailable(f"no value of {self._path}{waited}, and none is saved: {cause}") from self.error
         self._log.warning("%s: starting with the value saved in %s: %s", self._path, self._options.file, cause)
         self.publish(self._fallback)
 
@@ -141,22 +151,26 @@ class ConfigCache(Generic[T]):
         if self.accepted and self.accepted[0] == znodes:
             return self.accepted
         znodes, validate = MappingProxyType(znodes), self._options.validate
-        return znodes, validate(znodes) if validate else cast("T", znodes)
+        try:
+            return znodes, validate(znodes) if validate else cast("T", znodes)
+        except Exception as error:
+            self._rejection = error
+            raise
 
     def needs_saving(self, znodes: Znodes) -> bool:
-        return self._options.file is not None and znodes != self._saved
+        return self._options.file is not None and (znodes, self.parent) != self._saved
 
     def save(self, znodes: Znodes) -> bool:
         """Write `znodes` to the file, unless it has them. Return False if that failed. Call this before `publish`."""
         file = self._options.file
         if file is not None and self.needs_saving(znodes):
             try:
-                config_file.save(file, self._full_path, znodes)
+                config_file.save(file, self._full_path, znodes, self.parent)
             except OSError as error:
                 if self.accepted is None or self.accepted[0] != znodes:
                     self._log.warning("%s: cannot save the value in %s: %s", self._path, file, error)
                 return False
-            self._saved = znodes
+            self._saved = znodes, self.parent
         return True
 
     def publish(self, valid: tuple[Znodes, T], on_set: Callable[[], object] = lambda: None) -> None:

@@ -18,16 +18,24 @@ FORMAT = 1
 MAX_FILE_BYTES = 64 << 20
 
 
-def save(file: Path, path: str, znodes: Mapping[str, bytes]) -> None:
+class Saved(dict[str, bytes]):
+    """The znodes in a file. For a service, `parent` identifies the znode above it, and so the tree that it was in."""
+
+    parent: str | None = None
+
+
+def save(file: Path, path: str, znodes: Mapping[str, bytes], parent: str | None = None) -> None:
     """Save `znodes`, the subtree at `path`, to `file`: atomically, durably and for its owner only. Raises OSError."""
     encoded = {name: base64.b64encode(data).decode() for name, data in znodes.items()}
     content = {"format": FORMAT, "path": path, "znodes": encoded, "sha256": _checksum(encoded)}
+    if parent is not None:
+        content["parent"] = parent
     file.parent.mkdir(0o700, parents=True, exist_ok=True)
     with atomic_file(file) as stream:
         stream.write(json.dumps(content).encode())
 
 
-def load(file: Path, path: str) -> dict[str, bytes]:
+def load(file: Path, path: str) -> Saved:
     """Return the znodes saved in `file` for `path`. Raises OSError, or ValueError if the file fails a check."""
     with file.open("rb") as stream:
         if sys.platform != "win32" and IS_POSIX and os.fstat(stream.fileno()).st_uid not in (os.geteuid(), 0):
@@ -43,7 +51,9 @@ def load(file: Path, path: str) -> dict[str, bytes]:
         raise ValueError("it is corrupt, or not a file of this version of CachedConfig")
     if saved_path != path:
         raise ValueError(f"it was saved for {saved_path}")
-    return {name: base64.b64decode(data) for name, data in content["znodes"].items()}
+    saved = Saved({name: base64.b64decode(data) for name, data in content["znodes"].items()})
+    saved.parent = content.get("parent")
+    return saved
 
 
 def _checksum(encoded: Mapping[str, str]) -> str:

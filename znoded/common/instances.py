@@ -124,13 +124,13 @@ class Entry:
 
         `found` is the owner and the czxid of the znode, or None if it does not exist. Call `written` after the write.
         """
-        self.is_listed = False
-        if found and not found[0]:
-            raise ValueError(f"{self.path} is persistent, and so is not replaced: delete it, or choose another id")
         if found and found[0] == session and self.is_own(*found):
             self.written()
             self.is_listed, self.error, self.sessions, self._czxid = True, None, {session}, found[1]
             return False
+        self.is_listed = False
+        if found and not found[0]:
+            raise ValueError(f"{self.path} is persistent, and so is not replaced: delete it, or choose another id")
         if not found or self.is_own(*found) or self._is_new:
             self.sessions.add(session)
             self._czxid = None

@@ -8,7 +8,7 @@ Their requests go through dispatcher.py. cached_config.py reads with subtree.py.
 and an election's observers read again when follower.py says so. Every retry takes its pause from retry.py.
 """
 
-from znoded.common.config_cache import ConfigUnavailable
+from znoded.common.following import ConfigUnavailable
 from znoded.common.forks import ForkError
 from znoded.common.instances import Instance
 from znoded.common.tenure import Standing

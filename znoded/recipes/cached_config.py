@@ -17,7 +17,7 @@ from typing import Any, Generic, Protocol, Self, TypeVar
 from znoded.common.config_cache import ConfigCache, ConfigOptions, Znodes, value_of
 from znoded.common.forks import after_fork
 from znoded.recipes.connection import Connection, check_client
-from znoded.recipes.follower import Follower
+from znoded.recipes.follower import Follower, Round
 from znoded.recipes.subtree import Subtree
 
 T = TypeVar("T")
@@ -34,7 +34,7 @@ class Reader(Protocol):
 
     def note_event(self, path: str) -> bool: ...
     def forget(self) -> None: ...
-    def read(self) -> Znodes: ...
+    def read(self, verifies: bool, /) -> Znodes: ...
 
 
 class CachedConfig(Generic[T]):
@@ -87,7 +87,7 @@ class CachedConfig(Generic[T]):
     def start(self) -> Self:
         """Start following the subtree, and block until there is a value from the cluster or else from the cache file.
 
-        Raises ConfigUnavailable if there is neither after `timeout_s`.
+        Raises ConfigUnavailable if there is neither after `timeout_s`, or at once if the cluster refuses the client.
         """
         with self._mutex():
             if self._updater is not None and not self._updater.follower.is_closed:
@@ -97,16 +97,13 @@ class CachedConfig(Generic[T]):
         try:
             updater.start()
         except BaseException:
-            self.close()
+            self._close(Follower.abort)
             raise
         return self
 
     def close(self) -> None:
         """Stop following the subtree. The last value remains readable."""
-        with self._mutex():
-            _started.discard(self)
-        if self._updater is not None:
-            self._updater.close()
+        self._close(Follower.close)
 
     def __enter__(self) -> Self:
         return self.start()
@@ -114,15 +111,22 @@ class CachedConfig(Generic[T]):
     def __exit__(self, *_: object) -> None:
         self.close()
 
-    def _new_reader(self, follower: Follower) -> Reader:
+    def _close(self, close_follower: Callable[[Follower], None]) -> None:
+        with self._mutex():
+            _started.discard(self)
+        if self._updater is not None and not self._updater.follower.connection.origin.is_inherited:
+            self._updater.stop()
+            close_follower(self._updater.follower)
+
+    def _new_reader(self, follower: Follower, _cache: ConfigCache[T]) -> Reader:
         return Subtree(follower.client, self.path, follower.watch, follower.result)
 
     def _new_updater(self) -> _Updater[T]:
         """Create the object that rereads the subtree in the background. After a fork it keeps the parent's value."""
-        accepted = self._updater.cache.accepted if self._updater and self in _started else None
+        inherited = self._updater.cache if self._updater and self in _started else None
         follower = Follower(Connection(self._client, replace_inherited=True))
-        cache = ConfigCache(self._options, log, follower.client.chroot, accepted)
-        self._updater = _Updater(follower, self._new_reader(follower), cache, self._options.jitter_s)
+        cache = ConfigCache(self._options, log, follower.client.chroot, inherited)
+        self._updater = _Updater(follower, self._new_reader(follower, cache), cache, self._options.jitter_s)
         return self._updater
 
     def _mutex(self) -> threading.Lock:
@@ -197,20 +201,16 @@ class _Updater(Generic[T]):
                 self.cache.fall_back()
         self._ready.set()
 
-    def close(self) -> None:
-        if self.follower.connection.origin.is_inherited:
-            return
+    def stop(self) -> None:
         with self._mutex:  # after this, nothing is saved and `on_change` is not called
             self.follower.stop()
-        self.follower.close()
+        self._ready.set()
 
     def follow(self) -> None:
         """Refresh the value after each change of the subtree and each reconnect, until `close` is called."""
-        for is_reconnected in self.follower.rounds(self._reader.note_event, self._fail, self._delay_s):
-            self._refresh(is_reconnected)
+        for each in self.follower.rounds(self._reader.note_event, self._fail, self._delay_s):
+            self._refresh(each)
             self._has_read = True
-            if self.cache.can_start:
-                self._ready.set()
 
     def _delay_s(self) -> float:
         """Return the jitter, which is skipped only while `start` waits for the first read."""
@@ -219,14 +219,17 @@ class _Updater(Generic[T]):
     def _fail(self, error: Exception) -> None:
         if not self.follower.is_closed:
             self.cache.fail(error)
+            if self.cache.is_start_decided:
+                self._ready.set()
 
-    def _refresh(self, is_reconnected: bool) -> None:
+    def _refresh(self, current: Round) -> None:
         """Read and validate the subtree, write the cache file, and update the value."""
         try:
-            if is_reconnected:
+            if current.is_reconnected:
                 self._reader.forget()
-            valid = self.cache.validated(self._reader.read())
+            valid = self.cache.validated(self._reader.read(current.verifies))
         except Exception as error:
+            self.follower.failed(error)
             self._fail(error)
             return
         except SystemExit as stop:
@@ -237,7 +240,8 @@ class _Updater(Generic[T]):
                 is_saved = self.cache.save(valid[0])
                 self.cache.error = None
                 try:
-                    self.cache.publish(valid, partial(self.follower.succeeded, is_saved))
+                    self.cache.publish(valid, partial(self.follower.succeeded, len(valid[0]), is_saved))
                 except SystemExit as stop:
                     log.exception("on_change called sys.exit(), which cannot end a program from a thread")
                     self.follower.client.handler.spawn(sys.exit, stop.code)  # a bare greenlet ends the program
+        self._ready.set()

@@ -11,6 +11,7 @@ from typing import Any, NamedTuple, TypeVar
 from kazoo.exceptions import ConnectionClosedError, ConnectionLoss, NoAuthError, NoNodeError, SessionExpiredError
 from kazoo.protocol.paths import normpath
 
+from znoded.common.following import is_refusal
 from znoded.common.kazoo_types import KazooLike
 from znoded.common.tenure import GRACE_S
 from znoded.recipes.clock import Clock
@@ -130,6 +131,8 @@ class FencedElection:
         client, reported = follower.client, list[Leader | None]()
 
         def on_outage(error: Exception) -> None:
+            if is_refusal(error):
+                raise error
             if client._stopped.is_set():
                 raise ConnectionClosedError("the KazooClient is not started")
             log.warning("%s: still observing: %s", self.path, error)

@@ -1,19 +1,33 @@
-"""Tells a recipe when to read its znodes again: after a watch event, a reconnect or a failed read."""
+"""Runs a recipe's reads on Kazoo: after a watch event or a reconnect, and when `znoded.common.following` says so."""
 
 from __future__ import annotations
 
-from collections.abc import Callable, Generator
-from typing import Any
+import time
+from collections.abc import Callable, Generator, Iterator
+from contextlib import contextmanager, suppress
+from typing import Any, NamedTuple
 
-from kazoo.exceptions import ConnectionLoss, NoNodeError
+from kazoo.exceptions import ConnectionLoss, KazooException, NoAuthError, NoNodeError
 
-from znoded.common.config_cache import OUTAGE_S, RETRY_S, ConfigUnavailable
+from znoded.common.following import ABORT_TIMEOUT_S, OUTAGE_S, ConfigUnavailable, ReadSchedule, Refused, denied
+from znoded.common.kazoo_types import KazooLike
 from znoded.recipes.clients import hosts_of
 from znoded.recipes.connection import Connection, cap_backoff, per_client
-from znoded.recipes.retry import Retry
 from znoded.recipes.watching import Watching
 
-_CLOSE_POLL_S = 0.1
+#: How often a wait looks for what sets no event: a close, or a refusal of the client.
+POLL_S = 0.1
+
+
+class ChrootMissing(Refused, NoNodeError):  # type: ignore[misc]
+    """The client's chroot does not exist, so a missing znode below it proves nothing."""
+
+
+class Round(NamedTuple):
+    """One read. After a reconnect it must set all watches again. If it `verifies`, events may have been lost."""
+
+    is_reconnected: bool
+    verifies: bool
 
 
 class Follower:
@@ -25,7 +39,9 @@ class Follower:
         per_client(client, cap_backoff)
         self._watching = per_client(client, Watching)
         self.watch = self._watching.on_event
-        self._is_read = self._is_finished = self._has_watches = False
+        self._schedule = ReadSchedule()
+        self.succeeded, self.failed = self._schedule.succeeded, self._schedule.failed
+        self._has_watches = False
         self._changed, self._closed = client.handler.event_object(), client.handler.event_object()
 
     @property
@@ -35,7 +51,7 @@ class Follower:
     @property
     def is_current(self) -> bool:
         """Whether the last read succeeded, and neither a change nor a disconnect has come since."""
-        return not self._changed.is_set() and self._is_read and self.client.connected and not self.is_closed
+        return not self._changed.is_set() and self._schedule.is_read and self.client.connected and not self.is_closed
 
     def stop(self) -> None:
         """End `rounds`, and any wait in `result`."""
@@ -47,68 +63,89 @@ class Follower:
         self.stop()
         self.connection.close()
 
+    def abort(self) -> None:
+        """Close, but wait only briefly for a server that may be silent."""
+        closed = self.client.handler.event_object()
+
+        def close() -> None:
+            self.close()
+            closed.set()
+
+        self.stop()
+        self.client.handler.spawn(close)
+        closed.wait(ABORT_TIMEOUT_S)
+
     def rounds(
         self,
         concerns: Callable[[str], bool],
-        on_outage: Callable[[Exception], object],
+        fail: Callable[[Exception], object],
         delay_s: Callable[[], float] = lambda: 0,
-    ) -> Generator[bool, None, None]:
-        """Yield whenever it is time to read, until `stop`. The item says whether all watches must be set again.
+    ) -> Generator[Round, None, None]:
+        """Yield whenever it is time to read, until `stop`.
 
         Call `succeeded` after a read, or it is repeated. `concerns` gets the path of each watch event of the client, on
-        Kazoo's thread. `on_outage` is called after OUTAGE_S without a connection. `delay_s` spaces the rounds.
+        Kazoo's thread. `fail` gets a refusal of the client at once, and an outage after OUTAGE_S. `delay_s` spaces the
+        rounds.
         """
 
         def on_event(event: Any) -> None:
             if event.path is not None and concerns(event.path):
                 self._changed.set()
 
+        schedule = self._schedule
         self.client.add_listener(self._connection_changed)
-        retry = Retry()
         try:
             with self._watching.listening(on_event):
                 while not self.is_closed:
-                    self._is_read = self._is_finished = False
-                    self._changed.clear()
+                    if self._changed.is_set():
+                        schedule.is_read = False
+                        self._changed.clear()
                     if not self.client.connected:
-                        self._wait_for_connection(on_outage)
+                        self._wait_for_connection(fail)
                     else:
                         had_watches, self._has_watches = self._has_watches, True
-                        yield not had_watches
-                        if not self.is_closed:
-                            self._changed.wait(None if self._is_finished else RETRY_S)
-                        if self._is_read:
-                            retry.reset()
-                        else:  # the failure itself may end that wait, as a lost connection does
-                            self._closed.wait(retry.pause_s())
+                        yield Round(not had_watches, schedule.begin(time.monotonic(), not had_watches))
+                        pause_s, wait_s = schedule.end(time.monotonic())
+                        if not self.is_closed and not self._closed.wait(pause_s):
+                            self._changed.wait(wait_s)
                     self._closed.wait(delay_s())
         finally:
-            self._is_read = False
+            schedule.is_read = False
             self.client.remove_listener(self._connection_changed)
 
-    def succeeded(self, is_finished: bool = True) -> None:
-        """Note that this round's read succeeded. Unless `is_finished`, another follows even without a change."""
-        self._is_read, self._is_finished = True, is_finished
-
     def result(self, request: Any) -> Any:
-        """Wait for a Kazoo async result. Raise ConnectionLoss when disconnected or closed: Kazoo may wait forever."""
-        while not request.ready():
-            if self.is_closed or not self.client.connected:
-                raise ConnectionLoss
-            request.wait(_CLOSE_POLL_S)
-        return request.get()
+        """Wait for a Kazoo async result. Raise ConnectionLoss when disconnected or closed: Kazoo may wait forever.
 
-    def children(self, path: str) -> list[str]:
-        """Return and watch the names of a znode's children. A missing znode has none, and is watched too."""
+        If the cluster refuses the client, raise that instead.
+        """
         try:
-            names: list[str] = self.result(self.client.get_children_async(path, self.watch))
-        except NoNodeError:
+            while not request.ready():
+                if self.is_closed or not self.client.connected:
+                    raise ConnectionLoss
+                request.wait(POLL_S)
+            return request.get()
+        except KazooException as error:
+            if refusal := self.connection.refusal:
+                raise refusal from error
+            raise
+
+    def listing(self, path: str) -> list[str] | None:
+        """Return and watch the names of a znode's children; None if it is missing. Raises ChrootMissing."""
+        with naming_denial(path):
+            with suppress(NoNodeError):
+                names: list[str] = self.result(self.client.get_children_async(path, self.watch))
+                return names
             if self.result(self.client.exists_async(path, self.watch)):
                 self._changed.set()
-            return []
-        return names
+            else:
+                require_chroot(self.client, self.result)
+        return None
 
-    def _wait_for_connection(self, on_outage: Callable[[Exception], object]) -> None:
+    def children(self, path: str) -> list[str]:
+        """Return the `listing` of a znode. A missing one has no children."""
+        return self.listing(path) or []
+
+    def _wait_for_connection(self, fail: Callable[[Exception], object]) -> None:
         reason = f"no answer from the cluster at {hosts_of(self.client)}"
         if self.connection.is_own:
             # A server that lost its data rejects clients that have seen a later zxid. Resetting the zxid cannot cause
@@ -116,10 +153,33 @@ class Follower:
             self.client.last_zxid = 0
         else:
             reason += "; if the servers are up but were emptied or restored, call restart() of the KazooClient"
-        if not self.is_closed and not self._changed.wait(OUTAGE_S):
-            on_outage(ConfigUnavailable(reason))
-            self._changed.wait()
+        outage_s, reported = time.monotonic() + OUTAGE_S, repr(None)
+        while not self.is_closed:
+            left_s = outage_s - time.monotonic()
+            error = self.connection.refusal or (ConfigUnavailable(reason) if left_s <= 0 else None)
+            if error and repr(error) != reported:
+                reported = repr(error)
+                fail(error)
+            if self._changed.wait(min(left_s, POLL_S) if left_s > 0 else POLL_S):
+                return
 
     def _connection_changed(self, _state: Any) -> None:
         self._has_watches = False
         self._changed.set()
+
+
+def require_chroot(client: KazooLike, result: Callable[[Any], Any]) -> None:
+    """Raise ChrootMissing if the client has a chroot that does not exist. `result` waits for a Kazoo async result."""
+    with suppress(NoAuthError):  # ZooKeeper answers so for a chroot that exists, but is unreadable
+        if client.chroot and not result(client.exists_async("/")):
+            raise ChrootMissing(f"the chroot {client.chroot} does not exist")
+
+
+@contextmanager
+def naming_denial(path: str) -> Iterator[None]:
+    """Make a NoAuthError of the block name `path`, since Kazoo's errors have no text."""
+    try:
+        yield
+    except NoAuthError as error:
+        error.args = error.args or (denied(path),)
+        raise

@@ -10,24 +10,20 @@ from kazoo.exceptions import (
     BadVersionError,
     ConnectionLoss,
     KazooException,
-    NodeExistsError,
     NoNodeError,
-    NotReadOnlyCallError,
     RolledBackError,
     SessionExpiredError,
 )
 
 from znoded.common.acl_rule import Use
 from znoded.common.config_cache import check_seconds
+from znoded.common.following import ABORT_TIMEOUT_S, is_refusal, is_transient
 from znoded.common.instances import LEAVE_TIMEOUT_S, Entry
 from znoded.common.kazoo_types import ZnodeStat
 from znoded.recipes.connection import Connection, check_client
-from znoded.recipes.follower import Follower
+from znoded.recipes.follower import POLL_S, Follower, require_chroot
 from znoded.recipes.inheritance import Inheritance
 from znoded.recipes.retry import Retry
-
-#: The errors that a reconnect or a watch event follows.
-_PASSING = (ConnectionLoss, SessionExpiredError, NotReadOnlyCallError, NodeExistsError, BadVersionError)
 
 log = logging.getLogger("znoded.recipes")
 
@@ -72,22 +68,23 @@ class Registration:
     def start(self) -> Self:
         """Register the instance. In an outage, return after `timeout_s`, and go on trying in the background.
 
-        Raises Kazoo's error if the server refuses the znode, and ValueError if a persistent one has its name.
+        Raises Kazoo's error if the server refuses the login or the znode, ConnectionError if the TLS handshake fails,
+        and ValueError if a persistent znode has the name.
         """
         if self._registrar is None or self._registrar.follower.is_closed:
             self._entry = self._entry.renewed()
             self._registrar = _Registrar(Follower(Connection(self._client)), self._entry)
             try:
                 self._registrar.start(self._timeout_s)
-            except BaseException:
-                self.close()
+            except BaseException as error:
+                self._registrar.close(LEAVE_TIMEOUT_S if isinstance(error, Exception) else ABORT_TIMEOUT_S)
                 raise
         return self
 
     def close(self) -> None:
         """Remove the instance, unless another has replaced it. In an outage that goes on in the background."""
         if self._registrar is not None:
-            self._registrar.close()
+            self._registrar.close(LEAVE_TIMEOUT_S)
 
     def __enter__(self) -> Self:
         return self.start()
@@ -118,34 +115,40 @@ class _Registrar:
         elif self._refusal:
             raise self._refusal
 
-    def close(self) -> None:
+    def close(self, timeout_s: float) -> None:
         if not self.follower.is_closed:
             self.follower.stop()
             self._is_answered.set()
-            self._has_left.wait(LEAVE_TIMEOUT_S if self._client.connected else 0)
+            self._has_left.wait(timeout_s if self._client.connected else 0)
 
     def _run(self) -> None:
         entry, follower = self._entry, self.follower
-        for is_reconnected in follower.rounds(entry.path.__eq__, entry.fail):
+        for current in follower.rounds(entry.path.__eq__, self._note_disconnected):
             try:
-                if is_reconnected:
+                if current.is_reconnected:
                     entry.is_listed = False
                     self._client.sync_async(entry.path)
                 with self._inheritance.explaining(entry.path):
                     if self._register() and self._register():
                         continue  # another client changed the new znode, so pause
-            except _PASSING:
-                continue
             except Exception as error:
-                error.args = error.args or (f"cannot create {entry.path}",)  # Kazoo's errors have no text
-                self._refusal = error
-                entry.fail(error)
+                if not is_transient(error):
+                    error.args = error.args or (f"cannot create {entry.path}",)  # Kazoo's errors have no text
+                    self._refuse(error)
             else:
                 follower.succeeded()
-            self._is_answered.set()
+                self._is_answered.set()
         self._leave()
         follower.close()
         self._has_left.set()
+
+    def _note_disconnected(self, error: Exception) -> None:
+        (self._refuse if is_refusal(error) else self._entry.fail)(error)
+
+    def _refuse(self, error: Exception) -> None:
+        self._refusal = error
+        self._entry.fail(error)
+        self._is_answered.set()
 
     def _register(self) -> bool:
         """Create or replace the znode if that is needed, and return whether it was. A replacement leaves no gap."""
@@ -159,7 +162,11 @@ class _Registrar:
             self._write(stat)
         except NoNodeError:  # with `makepath`, Kazoo might send the create after `_leave` has looked
             acl = self._inheritance.for_missing(entry.service, Use.PARENT_OF_EPHEMERALS)
-            result(client.ensure_path_async(entry.service, acl))
+            try:
+                result(client.ensure_path_async(entry.service, acl))
+            except NoNodeError:
+                require_chroot(client, result)
+                raise
             self._write(None)
         entry.written()
         return True
@@ -184,12 +191,21 @@ class _Registrar:
         while self._entry.sessions:
             try:
                 with suppress(NoNodeError, SessionExpiredError):
-                    stat = client.exists_async(path).get()
+                    client.sync_async(path)  # a create whose reply was lost may still be on its way
+                    stat = self._answer(client.exists_async(path))
                     if stat and self._entry.is_own(stat.ephemeralOwner, stat.czxid):
-                        client.delete_async(path).get()
+                        self._answer(client.delete_async(path))
                 return
             except ConnectionLoss:
                 client.handler.sleep_func(retry.pause_s())
-            except KazooException as error:
+            except (KazooException, ConnectionError) as error:
                 log.warning("%s stays listed until its session ends: %r", path, error)
                 return
+
+    def _answer(self, request: Any) -> Any:
+        """Wait for a Kazoo async result through any outage, but not through a refusal of the client."""
+        while not request.ready():
+            if not self._client.connected and (refusal := self.follower.connection.refusal):
+                raise refusal
+            request.wait(POLL_S)
+        return request.get()

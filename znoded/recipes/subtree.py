@@ -8,13 +8,14 @@ replies, at any later time. So the proof is a check of all Stats after the last 
 from __future__ import annotations
 
 from collections.abc import Callable
-from contextlib import suppress
 from typing import Any, NamedTuple
 
-from kazoo.exceptions import NoAuthError, NoNodeError
+from kazoo.exceptions import NoNodeError
 
-from znoded.common.config_cache import ConfigUnavailable, check_size
+from znoded.common.config_cache import check_size
+from znoded.common.following import ConfigUnavailable
 from znoded.common.kazoo_types import KazooLike
+from znoded.recipes.follower import naming_denial, require_chroot
 from znoded.recipes.stat_check import Seen, StatCheck
 
 #: How many times a read fetches the changed znodes before it gives up on a subtree that keeps changing.
@@ -45,6 +46,7 @@ class Subtree:
         #: Keyed by path. Each znode had its data and child watches set at the cached Stat.
         self._znodes: dict[str, _Znode] = {}
         self._notified: set[str] = set()
+        self._has_failed = False
 
     def note_event(self, path: str) -> bool:
         """Make the next read fetch the znode of a watch event. Return whether it is in the subtree. Thread-safe."""
@@ -57,22 +59,23 @@ class Subtree:
         self._znodes = {}
         self._check.forget_server()
 
-    def read(self) -> dict[str, bytes]:
+    def read(self, _verifies: bool = True) -> dict[str, bytes]:
         """Return the data of each znode by its relative path. The root is included only if it has data.
 
-        Re-reads until no Stat has changed, so the result never shows part of a transaction.
+        Re-reads until no Stat has changed, so the result never shows part of a transaction. Each read verifies.
         Raises ConfigUnavailable or KazooException.
         """
         self._result(self._client.sync_async(self._root))
-        if not self._notified:  # a retry: what made the last read fail may have changed without an event
+        if self._has_failed and not self._notified:  # the cause may have changed without an event
             self._drop_changed()
+        self._has_failed = True
         for _ in range(MAX_ROUNDS):
             while self._notified:
                 self._znodes.pop(self._notified.pop(), None)
-            if not self._result(self._client.exists_async(self._root, self._watch)):
-                with suppress(NoAuthError):  # ZooKeeper answers so for a chroot that exists, but is unreadable
-                    if not self._result(self._client.exists_async("/")):
-                        raise ConfigUnavailable(f"the chroot {self._client.chroot} does not exist")
+            with naming_denial(self._root):
+                exists = self._result(self._client.exists_async(self._root, self._watch))
+            if not exists:
+                require_chroot(self._client, self._result)
                 raise ConfigUnavailable(f"{self._root} does not exist")
             try:
                 self._znodes = self._walk()
@@ -80,6 +83,7 @@ class Subtree:
                 self._drop_changed()
                 continue
             if not self._drop_changed():
+                self._has_failed = False
                 return self._values()
         raise ConfigUnavailable(f"{self._root} changed during each of {MAX_ROUNDS} reads")
 
@@ -115,7 +119,7 @@ class Subtree:
         client, watch = self._client, self._watch
         requests = [(client.get_async(path, watch), client.get_children_async(path, watch)) for path in paths]
         for path, (value, names) in zip(paths, requests, strict=True):
-            data, stat = self._result(value)
-            parent = path.rstrip("/")
-            children = [f"{parent}/{name}" for name in sorted(self._result(names))]
+            with naming_denial(path):
+                data, stat = self._result(value)
+                children = [f"{path.rstrip('/')}/{name}" for name in sorted(self._result(names))]
             self._znodes[path] = _Znode(data or b"", self._check.note(path, stat), children)
