@@ -17,7 +17,7 @@ from znoded.common.tenure import GRACE_S
 from znoded.recipes.clock import Clock
 from znoded.recipes.connection import Connection, check_client, connected
 from znoded.recipes.errors import AcquireCancelled
-from znoded.recipes.follower import Follower
+from znoded.recipes.follower import Follower, require_chroot
 from znoded.recipes.lease import Lease, OnStanding
 from znoded.recipes.lock import FencedLock
 from znoded.recipes.names import Queue, persistent
@@ -198,4 +198,5 @@ def _children(client: KazooLike, path: str) -> list[str]:
     try:
         return client.get_children(path)
     except NoNodeError:
+        require_chroot(client, lambda request: request.get())
         return []
