@@ -77,9 +77,14 @@ final class Driver {
                 open(words[3], Integer.parseInt(words[5]));
                 break;
             case "acquire":
-                Future<Long> token = owner.submit(() -> acquire(Long.parseLong(words[3])));
+                Future<Long> token = owner.submit(this::acquire);
                 waiting = token;
                 return token.get();
+            case "try":
+                if (!owner.submit(() -> mutex.acquire(Long.parseLong(words[3]), SECONDS)).get()) {
+                    throw new TimeoutException(path);
+                }
+                break;
             case "release":
                 return owner.submit(() -> {
                     mutex.release();
@@ -141,12 +146,8 @@ final class Driver {
         mutex.onStanding((which, standing) -> heard.add(standing.name()));
     }
 
-    private long acquire(long timeoutS) throws Exception {
-        if (timeoutS < 0) {
-            mutex.acquire();
-        } else if (!mutex.acquire(timeoutS, SECONDS)) {
-            throw new TimeoutException(path);
-        }
+    private long acquire() throws Exception {
+        mutex.acquire();
         lease = mutex.lease();
         try {
             return lease.token();

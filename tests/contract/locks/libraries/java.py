@@ -67,8 +67,10 @@ class Java(Library):
         """Do nothing, as the client has its session."""
 
     def _acquire(self, timeout_s):
-        words = ["campaign"] if self.recipe == ELECTION else ["acquire", -1 if timeout_s is None else timeout_s]
-        self.token = int(self._ask(*words))
+        if timeout_s is None:
+            self.token = int(self._ask("campaign" if self.recipe == ELECTION else "acquire"))
+        else:  # without the token, for which Java asks the cluster and waits through an outage
+            self._ask("try", timeout_s)
 
     def _release(self):
         self._ask("resign" if self.recipe == ELECTION else "release")

@@ -135,6 +135,14 @@ def holding(case, grace_s=LONG_S, lock_delay=b"60000"):
     return contest
 
 
+def has_succeeded(call):
+    try:
+        call.result()
+    except Exception:
+        return False
+    return True
+
+
 def drop_connections(case):
     case.network(Proxy.cut)
     case.network(Proxy.mend)
@@ -213,11 +221,10 @@ def a_release_survives_the_loss_of_each_reply(case):
 def an_acquire_that_fails_after_any_lost_reply_leaves_nothing(case, outage_after):
     contest = Contest(case, "acquire")
     for loss in each_reply(case, outage_after):
-        contest.holder.token = None
         with loss:
             contest.holder.acquire(2 * DEADLINE_S)
             contest.wait_for_call()
-        if contest.holder.token is not None:
+        if has_succeeded(contest.holder.call):
             contest.holder.release().result()
         contest.holder.acquire().result()  # anything that was left would block it, unless it is a reader
         contest.holder.release().result()
