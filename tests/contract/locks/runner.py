@@ -56,7 +56,7 @@ def play(scene, libraries, directory):
     with ExitStack() as stack:
         world = World(stack, directory, scene.members, scene.min_timeout_s)
         runs = [Run(world, *each, libraries[each[2]]) for each in cases(scene, libraries)]
-        earlier = kazoo_connections()
+        earlier = count_kazoo_clients()
         try:
             side_by_side(Run.advance, runs)
             for _ in scene.fault(world):
@@ -65,11 +65,11 @@ def play(scene, libraries, directory):
         finally:
             side_by_side(Run.close, runs)
         report(runs)
-        wait_until(lambda: kazoo_connections() <= earlier, "the clients that recipes have opened end")
+        wait_until(lambda: count_kazoo_clients() <= earlier, "the clients that recipes have opened end")
 
 
-def kazoo_connections():
-    return {thread for thread in threading.enumerate() if thread.name.endswith("(zk_loop)")}
+def count_kazoo_clients():
+    return sum(thread.name.endswith("(zk_loop)") for thread in threading.enumerate())
 
 
 def report(runs):
