@@ -186,6 +186,8 @@ class Application:
     async def use(self, holder):
         """Work for a while, whatever happens to the lock, and then write."""
         await self.io.sleep(self.rng.choice((0, 0.3, 1, 3, 14)) if self.world.has_faults else 0.1)
+        if holder.held.standing is not SAFE and DELAYS_S[holder.held.lock]:
+            await self.io.sleep(self.rng.choice((3, 14)))  # the work that a lock-delay is for
         if self.rng.random() < 0.5:
             is_safe = await holder.held.wait_until_safe()
             self.world.require(holder.held.standing is (SAFE if is_safe else LOST), f"{holder} waited in vain")
