@@ -209,6 +209,13 @@ def test_close_waits_for_a_slow_answer_and_goes_on_in_the_background_after_a_fai
     assert world.run(0.2, lambda: not world.is_open(failing))
 
 
+def test_close_waits_no_longer_than_the_session_timeout(world):
+    session = world.result(world.client.session(4000))
+    world.answer("session/close", SILENCE)
+    world.result(session.close(), 4.1)
+    assert world.now_s >= 4
+
+
 @worlds("asyncio", "twisted", "plain")
 def test_the_end_of_a_clients_block_closes_its_sessions_and_connections(world):
     async def work():

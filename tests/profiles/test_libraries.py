@@ -13,6 +13,7 @@ from types import SimpleNamespace
 
 import pytest
 from kazoo.exceptions import AuthFailedError, SessionClosedRequireSaslError
+from kazoo.handlers.threading import KazooTimeoutError
 from twisted.internet.defer import Deferred
 from twisted.internet.epollreactor import EPollReactor
 from twisted.internet.ssl import Certificate, optionsForClientTLS
@@ -115,6 +116,18 @@ def test_a_failed_handshake_names_its_cause(library, site, profile):
     ]:
         with pytest.raises(REFUSED[library], match=cause):
             library(profile(**changes))
+
+
+def test_the_start_of_a_kazoo_client_names_the_cause(site, profile):
+    with pytest.raises(ConnectionError, match="not accepted"):
+        kazoo_client(profile(tls_ca=site.other.ca)).start(WAIT_TIMEOUT_S)
+    with pytest.raises(KazooTimeoutError, match="within 0.5 s"):
+        kazoo_client(f"127.0.0.1:{free_port()}").start(0.5)
+
+
+def test_a_sasl_login_at_a_server_without_sasl_is_refused(znoded_server, profile):
+    with pytest.raises(AuthFailedError, match="has no SASL users"):
+        with_recipes(profile(hosts=znoded_server.hosts, tls_ca=None, tls_cert=None))
 
 
 def test_twisteds_own_tls_names_its_cause_too(site):

@@ -1,5 +1,7 @@
 """On each system, the clock is the one that goes on while the machine sleeps."""
 
+import math
+import threading
 from types import SimpleNamespace
 
 import pytest
@@ -18,3 +20,11 @@ SYSTEMS = {
 def test_sleep_counts(monkeypatch, system):
     monkeypatch.setattr(platforms, "time", SimpleNamespace(**SYSTEMS[system]))
     assert clock.SystemClock().now_s() == 1.0
+
+
+@pytest.mark.parametrize("timeout_s", [None, 1e30, math.inf])
+def test_any_timeout_can_be_waited_for(timeout_s):
+    event = threading.Event()
+    threading.Timer(0.05, event.set).start()
+    clock.SYSTEM_CLOCK.wait(event, timeout_s)
+    assert event.is_set()

@@ -106,7 +106,7 @@ class Session:
     async def close(self) -> None:
         """Close the session, which frees its locks and ephemeral keys. In a forked child it does nothing.
 
-        If no member responds in time, it returns and keeps retrying in the background.
+        If no member responds within the session timeout, it returns and keeps retrying in the background.
         """
         if self.origin.is_inherited:
             return
@@ -117,7 +117,7 @@ class Session:
         self._end()
         closed = self._close().result()
         with suppress(ApiError, Unavailable, TimeoutError):
-            await (self._client.io.within(CLOSE_LOST_TIMEOUT_S, closed) if was_lost else closed)
+            await self._client.io.within(CLOSE_LOST_TIMEOUT_S if was_lost else self.timeout_ms / 1000, closed)
 
     def _end(self) -> None:
         """Mark the session as lost locally, run the `on_lost` callbacks and notify its locks."""

@@ -59,6 +59,11 @@ def denied(path: str) -> str:
     return f"the ACL of {path} does not let this client read it"
 
 
+def verify_in_s() -> float:
+    """Return the time until the next verification, with jitter."""
+    return VERIFY_S * random.uniform(0.75, 1.25)
+
+
 class ReadSchedule:
     """Times the reads of one follower. Call `begin` before each, then `succeeded` or `failed`, and then `end`."""
 
@@ -75,7 +80,7 @@ class ReadSchedule:
         """Note that a read begins. Return whether it must verify the whole copy, and not only read the changes."""
         verifies = is_reconnected or not self._has_succeeded or now_s >= self._verify_at_s
         if verifies:
-            self._verify_at_s = now_s + VERIFY_S * random.uniform(0.75, 1.25)
+            self._verify_at_s = now_s + verify_in_s()
         self._began_s, self._has_succeeded, self._is_finished = now_s, False, False
         return verifies
 

@@ -14,7 +14,7 @@ from znoded.common.instances import Instance
 from znoded.common.tenure import Standing
 from znoded.profiles.profile import Profile
 from znoded.recipes.cached_config import CachedConfig
-from znoded.recipes.clients import kazoo_client
+from znoded.recipes.connection import kazoo_client
 from znoded.recipes.discovery import Discovery
 from znoded.recipes.election import FencedElection, Leader
 from znoded.recipes.errors import AcquireCancelled, AcquireTimeout, LatchConflict, LeaseLost, SessionTimeoutUnknown

@@ -3,8 +3,9 @@
 from __future__ import annotations
 
 import logging
+import math
 import uuid
-from collections.abc import Iterable
+from collections.abc import Callable, Iterable
 from contextlib import suppress
 from dataclasses import dataclass
 from typing import Any
@@ -23,6 +24,7 @@ from kazoo.exceptions import (
 
 from znoded.common.acl_rule import Use
 from znoded.common.acls import Acl
+from znoded.common.following import verify_in_s
 from znoded.common.lock_queue import Contender, name_prefixes
 from znoded.common.lock_rules import ANSWER_S, TRY_S, limit_s
 from znoded.common.tenure import Tenure
@@ -350,7 +352,7 @@ class Attempt:
     def _await_end_of(self, name: str, session: int | None) -> None:
         """Wait until the queued znode `name` changes or is deleted, or `session` ends. The wait survives reconnects.
 
-        It also ends if the znode turns out to be persistent.
+        It also ends if the znode turns out to be persistent. An ACL can swallow the event, so the watch is renewed.
         """
         watcher, node = per_client(self._client, Watching), f"{self._spec.path}/{name}"
         changed, latest = Reply(), Reply()
@@ -370,7 +372,7 @@ class Attempt:
         with watcher.listening(lambda _event: changed.finish([None]), name), self._dispatcher.after_each_loss(watch):
             try:
                 watch()
-                if self._await(changed):
+                if self._await(changed, watch):
                     self._persistent.add(name)
             except NoNodeError:
                 pass
@@ -391,12 +393,20 @@ class Attempt:
     def _request(self, send: Send) -> Any:
         return self._await(self._dispatcher.submit(send))
 
-    def _await(self, reply: Reply) -> Any:
-        """Wait for a reply's result, across reconnects. If the wait is aborted, drop the request if still unsent."""
+    def _await(self, reply: Reply, verify: Callable[[], None] | None = None) -> Any:
+        """Wait for a reply's result, across reconnects. If the wait is aborted, drop the request if still unsent.
+
+        `verify` is called about once a minute meanwhile.
+        """
+        now_s = self._spec.clock.now_s
         try:
             reply.then(lambda _reply: self._wakeups.wake(self._wake))
             while not reply.is_done:
-                self._wait()
+                due_s = now_s() + verify_in_s() if verify else math.inf
+                while not reply.is_done and (left_s := due_s - now_s()) > 0:
+                    self._wait(left_s if verify else None)
+                if verify and not reply.is_done:
+                    verify()
         except BaseException:
             self.is_unanswered = True
             if self._dispatcher.withdraw(reply) and reply is self._create:

@@ -31,7 +31,7 @@ class OtherCluster(OSError):
     """A server does not show the `cluster_id` of the profile."""
 
 
-def kazoo_client(cluster: str | os.PathLike[str] | Profile) -> Any:
+def new_client(cluster: str | os.PathLike[str] | Profile) -> Any:
     """Return a KazooClient for a profile or "HOST:PORT,...", which is not started yet. Raises ValueError."""
     if (profile := profile_in(cluster)) is None:
         return KazooClient(checked_hosts(str(cluster)), SESSION_TIMEOUT_S, connection_retry=RETRY)

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import threading
 from typing import Protocol
 
 from znoded.common.platforms import elapsed_s
@@ -36,7 +37,7 @@ class SystemClock:
         return elapsed_s()
 
     def wait(self, event: Event, timeout_s: float | None) -> None:
-        event.wait(timeout_s)
+        event.wait(timeout_s if timeout_s is None or timeout_s < threading.TIMEOUT_MAX else None)
 
 
 SYSTEM_CLOCK = SystemClock()

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import math
 import os
 import time
 from collections.abc import Callable, Iterator
@@ -15,7 +16,7 @@ from kazoo.protocol.states import KazooState
 from znoded.common.forks import Origin
 from znoded.common.kazoo_types import AsyncResult, KazooLike
 from znoded.profiles.profile import Profile, profile_in
-from znoded.recipes.clients import RETRY, arguments_of, checked_hosts, clone, hosts_of, kazoo_client
+from znoded.recipes.clients import RETRY, arguments_of, checked_hosts, clone, hosts_of, new_client
 from znoded.recipes.clock import Event
 from znoded.recipes.inherited import is_inherited, note_use, refuse
 from znoded.recipes.refusals import Refusals
@@ -91,6 +92,50 @@ def space_reconnects(client: KazooLike) -> None:
     client._connection._connect_attempt = spaced
 
 
+def accept_older_servers(client: KazooLike) -> None:
+    """Forget the latest zxid once no host has accepted the client, since a cluster that lost data would never.
+
+    That is safe for a client that only the recipes use: each syncs before it relies on a read from a new connection.
+    """
+    connect, failures = client._connection._connect_attempt, 0
+
+    def on_state(state: Any) -> None:
+        nonlocal failures
+        failures = -1 if state == KazooState.CONNECTED else failures
+
+    def counted(*arguments: Any) -> Any:
+        nonlocal failures
+        if failures >= len(client.hosts):
+            client.last_zxid = 0
+        status = connect(*arguments)
+        failures += 1
+        return status
+
+    client.add_listener(on_state)
+    client._connection._connect_attempt = counted
+
+
+def kazoo_client(cluster: str | os.PathLike[str] | Profile) -> Any:
+    """Return a KazooClient for a profile or "HOST:PORT,...", which is not started yet. Raises ValueError.
+
+    Its `start()` raises ConnectionError with the cause if the cluster refuses its TLS handshake.
+    """
+    client = new_client(cluster)
+    refusals, kazoo_start = per_client(client, Refusals), client.start
+
+    def start(timeout: float | None = CONNECT_TIMEOUT_S) -> None:
+        is_live, deadline_s = client.start_async(), time.monotonic() + (math.inf if timeout is None else timeout)
+        while not is_live.wait(_POLL_S):
+            if (refusal := refusals.error(hosts_of(client))) or time.monotonic() >= deadline_s:
+                client.stop()
+                client.close()
+                raise refusal or client.handler.timeout_exception(refusals.timeout_text(hosts_of(client), timeout))
+        kazoo_start(timeout)  # it is connected, so this only warns of a missing chroot
+
+    client.start = start
+    return client
+
+
 class Removals:
     """Tracks one client's pending deletions of lock contenders."""
 
@@ -112,7 +157,7 @@ class Connection:
     def __init__(self, client: Source, replace_inherited: bool = False) -> None:
         self.origin = Origin()
         if isinstance(client, str | Profile):
-            self.client: KazooLike = kazoo_client(client)
+            self.client: KazooLike = new_client(client)
         elif is_inherited(client):
             if not replace_inherited:
                 refuse()
@@ -124,6 +169,7 @@ class Connection:
         if self.is_own:
             self._refusals.keeps_trying = True
             space_reconnects(self.client)
+            accept_older_servers(self.client)
             self.client.start_async()
         note_use(self.client)
         self._closing = self.client.handler.lock_object()
@@ -143,8 +189,7 @@ class Connection:
             check()
             time.sleep(_POLL_S)
             if time.monotonic() >= deadline_s:
-                message = f"cannot connect to {hosts_of(self.client)} within {CONNECT_TIMEOUT_S:g} s"
-                raise ConnectionError(": ".join(filter(None, (message, self._refusals.last_failure))))
+                raise ConnectionError(self._refusals.timeout_text(hosts_of(self.client), CONNECT_TIMEOUT_S))
 
     def close(self, waits: bool = True) -> None:
         """Close a client that this object opened, once its lock znodes are deleted. Without `waits`, do not block."""
@@ -156,7 +201,6 @@ class Connection:
         self._is_closed.wait(timeout_s)
 
     def _close(self) -> None:
-        self.client.last_zxid = 0  # or else an emptied server would refuse the client, and its removals never end
         per_client(self.client, Removals).wait()
         with suppress(OSError, KazooException):
             self.client.stop()

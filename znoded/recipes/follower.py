@@ -147,11 +147,7 @@ class Follower:
 
     def _wait_for_connection(self, fail: Callable[[Exception], object]) -> None:
         reason = f"no answer from the cluster at {hosts_of(self.client)}"
-        if self.connection.is_own:
-            # A server that lost its data rejects clients that have seen a later zxid. Resetting the zxid cannot cause
-            # a stale read, since the first read on a connection begins with a sync.
-            self.client.last_zxid = 0
-        else:
+        if not self.connection.is_own:
             reason += "; if the servers are up but were emptied or restored, call restart() of the KazooClient"
         outage_s, reported = time.monotonic() + OUTAGE_S, repr(None)
         while not self.is_closed:

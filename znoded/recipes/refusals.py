@@ -2,27 +2,33 @@
 
 from __future__ import annotations
 
-from contextlib import closing, suppress
+from collections.abc import Iterator
+from contextlib import closing, contextmanager, nullcontext, suppress
+from itertools import count
 from typing import Any
 
 from kazoo.exceptions import AuthFailedError, ConnectionDropped, SASLException, SessionClosedRequireSaslError
+from kazoo.protocol.serialization import SASL
 
 from znoded.common.kazoo_types import KazooLike
 from znoded.common.tls_causes import NEEDS_TLS, PROBE_TIMEOUT_S, TLS_RECORDS, Handshakes, client_hello, lasting_cause
 from znoded.recipes.clients import OtherCluster
+
+#: More steps than any SASL mechanism takes.
+MAX_SASL_STEPS = 16
 
 _NO_LOGIN = SessionClosedRequireSaslError, "the server requires a login; pass a profile with auth, or a client with one"
 _WRONG_LOGIN = "the server refuses the login; check its user and its password or ticket"
 
 
 class Refusals:
-    """Observes the logins and TLS handshakes of one client, by wrapping two methods of its connection."""
+    """Observes the logins and TLS handshakes of one client, by wrapping methods of its connection."""
 
     def __init__(self, client: KazooLike) -> None:
         #: Whether the client connects again after a refused login. Kazoo alone would stop for good.
         self.keeps_trying = False
         #: Why the latest attempt to connect failed.
-        self.last_failure = ""
+        self._last_failure = ""
         self._client = client
         self._handshakes = Handshakes()
         if client.connected:
@@ -42,6 +48,10 @@ class Refusals:
             return ConnectionError(f"cannot connect to {hosts}: {self._handshakes.cause}")
         return None
 
+    def timeout_text(self, hosts: str, timeout_s: float | None) -> str:
+        """Return the message for a client that has not connected in time."""
+        return ": ".join(filter(None, (f"cannot connect to {hosts} within {timeout_s:g} s", self._last_failure)))
+
     def _earlier_login(self) -> tuple[type[Exception], str] | None:
         """Return the refusal of a client that stopped in its SASL login before a recipe observed it."""
         client = self._client
@@ -54,8 +64,10 @@ class Refusals:
         return self._kazoo_read(header, *arguments)
 
     def _on_connect(self, host: str, ip: str, port: int) -> Any:
+        connection = self._client._connection
         try:
-            timeouts = self._kazoo_connect(host, ip, port)
+            with _bounded_login(connection) if connection.sasl_options else nullcontext():
+                timeouts = self._kazoo_connect(host, ip, port)
         except (AuthFailedError, SASLException, SessionClosedRequireSaslError) as error:
             self._handshakes.succeeded()
             # A server answers a wrong login. If it only goes away meanwhile, a client that tries again is not refused.
@@ -70,7 +82,7 @@ class Refusals:
             cause = str(failure) if isinstance(failure, OtherCluster) else lasting_cause(failure)
             cause = cause or NEEDS_TLS * self._needs_tls((ip, port))
             self._handshakes.failed((host, port), cause)
-            self.last_failure = self._handshakes.cause or str(failure)
+            self._last_failure = self._handshakes.cause or str(failure)
             raise
         self._handshakes.succeeded()
         if self._login is not _NO_LOGIN:  # only a request shows that
@@ -91,3 +103,20 @@ class Refusals:
                 probe.sendall(client_hello())
                 self._uses_tls[address] = probe.recv(1) in TLS_RECORDS
         return self._uses_tls[address]
+
+
+@contextmanager
+def _bounded_login(connection: Any) -> Iterator[None]:
+    """End a SASL login in the block that makes no progress. A server without SASL answers each step with no token."""
+    submit, steps = connection._submit, count(1)
+
+    def counted(request: Any, *arguments: Any) -> None:
+        if request.type == SASL.type and next(steps) > MAX_SASL_STEPS:
+            raise SASLException("the server has no SASL users and no Kerberos")
+        submit(request, *arguments)
+
+    connection._submit = counted
+    try:
+        yield
+    finally:
+        connection._submit = submit

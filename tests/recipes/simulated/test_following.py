@@ -12,7 +12,7 @@ from znoded.common import config_file
 from znoded.common.following import VERIFY_S
 from znoded.common.service_listing import DOUBT_S
 from znoded.jute.ops import Op
-from znoded.recipes import CachedConfig, ConfigUnavailable, Discovery, FencedElection, Leader, Registration
+from znoded.recipes import CachedConfig, ConfigUnavailable, Discovery, FencedElection, FencedLock, Leader, Registration
 
 PATH = "/services/billing"
 DATA = b'{"id": ""}'
@@ -198,6 +198,30 @@ def test_a_change_that_an_acl_hid_arrives_and_so_does_the_next(sim, other, servi
     assert not has_arrived()
     sim.until(has_arrived, LATEST_S)
     sim.until(change(2), 2)
+
+
+def test_a_waiter_gets_the_lock_after_a_release_that_an_acl_hid(sim, other):
+    lease = FencedLock(other, "/lock").acquire()
+    waiter = sim.start(FencedLock("a", "/lock").acquire)
+    sim.sleep(1)
+    for path in "/lock", *sim.children("/lock"):
+        other.set_acls(path, UNREADABLE)
+    lease.release()
+    for path in "/lock", *sim.children("/lock"):
+        other.set_acls(path, OPEN_ACL_UNSAFE)
+    sim.sleep(2)
+    assert not waiter.is_done
+    sim.until(lambda: waiter.is_done, LATEST_S)
+    waiter.result().release()
+
+
+def test_a_waiter_gets_the_lock_of_an_emptied_server(sim, other):
+    other.create("/lock/lock-", ephemeral=True, sequence=True, makepath=True)
+    waiter = sim.start(FencedLock("a", "/lock").acquire)
+    sim.sleep(1)
+    empty_the_server(sim)
+    sim.until(lambda: waiter.is_done, 10)
+    waiter.result().release()
 
 
 def test_a_registration_returns_after_a_deletion_that_an_acl_hid(sim, other, enter):

@@ -104,7 +104,7 @@ def test_a_listing_that_is_under_way_is_not_shared_and_delays_the_next(sim, app,
 def test_only_the_new_names_of_a_long_queue_are_parsed(client, other, monkeypatch):
     with other.transaction() as transaction:
         for _ in range(LONG_QUEUE):
-            transaction.create(f"{LOCK}/other__rlock__", sequence=True)
+            transaction.create(f"{LOCK}/other__rlock__", ephemeral=True, sequence=True)
     assert FencedLock(client, LOCK).try_acquire() is None
     parsed, parse = [], names.parse
     monkeypatch.setattr(names, "parse", lambda name: parsed.append(name) or parse(name))
