@@ -179,6 +179,7 @@ TABLE = {
             *registration(registrations.a_start_names_an_acl),
         ]),
         "hidden changes": Scene([
+            *lock(locks.a_waiter_notices_a_release_that_an_acl_hid, CALLS),
             *election(leaders.an_observer_notices_a_change_that_an_acl_hid),
             *copy(copies.a_copy_notices_a_change_that_an_acl_hid, changes_again=(False, True)),
             *registration(registrations.an_instance_returns_after_an_acl_hid_its_deletion),
@@ -195,6 +196,7 @@ TABLE = {
     "emptied server": {
         "clients": Scene([
             *lock(locks.a_holder_is_lost_with_the_data, CALLS),
+            *lock(locks.a_waiter_ends_its_wait_at_an_emptied_server, CALLS),
             *election(leaders.an_observer_finds_the_leader_of_an_emptied_server),
             *transaction(guarded.a_holder_cannot_write_to_an_emptied_server),
             *copy(copies.a_copy_follows_an_emptied_server),

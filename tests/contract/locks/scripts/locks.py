@@ -5,11 +5,21 @@ lock that was left behind: sessions outlast the test, or a lock-delay shows that
 """
 
 import time
-from contextlib import suppress
+from contextlib import ExitStack, suppress
 
 from tests.contract.locks.libraries.base import ELECTION, LONG_S
 from tests.contract.locks.replies import each_reply
-from tests.contract.locks.world import ACL, CHROOT, DEADLINE_S, LOGIN, MISSING_CHROOT, READ_ONLY, SHORT_S, refused
+from tests.contract.locks.world import (
+    ACL,
+    CHROOT,
+    DEADLINE_S,
+    LOGIN,
+    MISSING_CHROOT,
+    OPERATOR_ONLY,
+    READ_ONLY,
+    SHORT_S,
+    refused,
+)
 from tests.recipes.proxy import Proxy
 from tests.support.waiting import InThread, wait_until
 from znoded.recipes import FencedLock, Standing
@@ -412,3 +422,24 @@ def a_holder_is_lost_with_the_data(case):
     contest = Contest(case, timeout_s=SHORT_S)
     yield
     check_told_and_acquires_again(contest)
+
+
+def a_waiter_ends_its_wait_at_an_emptied_server(case):
+    """It gets the lock, or learns that its session is gone."""
+    contest = Contest(case, "grant", timeout_s=SHORT_S)
+    yield
+    InThread(contest.holder.accept_lost_data)
+    contest.wait_for_call()
+
+
+def a_waiter_notices_a_release_that_an_acl_hid(case):
+    """It may also end with the refusal."""
+    contest = Contest(case, "grant")
+    own = contest.znodes()
+    with ExitStack() as hidden:
+        for path in {case.path, *(f"{case.path}/{name}" for name in case.children())} - {*own}:
+            hidden.enter_context(case.acl(OPERATOR_ONLY, path))
+        contest.ahead.release()
+    contest.wait_for_call()
+    if contest.holder.token is None:
+        refused(contest.holder.call.result, ACL)
