@@ -14,7 +14,7 @@ __version__ = "0.11.0"
 
 def _warn_of_an_unused_client() -> None:
     """Warn if another version of znoded-client is installed. This package hides it: see client/locator.py."""
-    for folder in sys.path:
+    for folder in (each for each in sys.path if os.path.isdir(os.path.join(each, "znoded-client"))):
         try:
             with open(os.path.join(folder, "znoded-client", "znoded", "__init__.py"), encoding="utf-8") as file:
                 theirs = next(line.split('"')[1] for line in file if line.startswith("__version__"))

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import base64
 import json
+from functools import cached_property
 from typing import Any
 from unittest.mock import patch
 
@@ -93,6 +94,17 @@ class ApiHarness(ServerHarness):
         """Put a key: the revision."""
         op = {"op": "put", "key": key, "value": b64(value), "parents": True, **options}
         return int(self.done("txn", {"then": [op]})["revision"])
+
+    @cached_property
+    def owner(self) -> str:
+        """A session for the contenders that a test makes by hand."""
+        created = self.done("session/create", {"timeout_ms": 40_000})
+        self.owner_id = created["id"]
+        return str(created["session"])
+
+    def put_contender(self, key: str, value: bytes = b"") -> None:
+        op = {"op": "put", "key": key, "value": b64(value), "parents": True, "ephemeral": True}
+        self.done("txn", {"then": [op], "session": self.owner})
 
     def session(self, timeout_ms: int = 10_000) -> str:
         """A new session."""

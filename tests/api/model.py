@@ -31,9 +31,9 @@ class Model:
     def present(self):
         return self.items[self.revision]
 
-    def write(self, *ops):
+    def write(self, *ops, **fields):
         time_ms = self.wall.step()
-        self.record(write(self.api, *ops), time_ms, ops)
+        self.record(write(self.api, *ops, **fields), time_ms, ops)
         return self.revision
 
     def record(self, revision, time_ms, ops):
@@ -45,8 +45,9 @@ class Model:
             else:
                 event = "changed" if key in items else "created"
                 new = {"key": key, "version": -1, "create_revision": revision, "create_time_ms": time_ms}
+                new["session"] = self.api.owner_id if op.get("ephemeral") else None
                 item = items.get(key, new) | {"text": op["text"], "mod_revision": revision, "mod_time_ms": time_ms}
-                item = items[key] = item | {"version": item["version"] + 1, "session": None}
+                item = items[key] = item | {"version": item["version"] + 1}
             common = {name: item[name] for name in ("key", "text", "version", "create_revision")}
             events.append({"event": event, "time_ms": time_ms, **common})
         self.revision, self.items[revision], self.events[revision] = revision, items, events

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from functools import partial
 from types import SimpleNamespace
 
 import pytest
@@ -37,9 +38,12 @@ def test_an_allowance_is_used_up_only_beyond_its_limit():
 
 def test_only_large_calls_wait_for_readers_to_make_room_and_for_two_seconds_at_most(api):
     names = [f"/many/{'n' * 150}{number:010}" for number in range(128)]
-    write(api, *(put(name, "x" * 100, parents=True) for name in names))
-    past = write(api, put("/large", "x" * 72_000), put("/small", "x" * 67_000), put("/l/0000000001", parents=True))
-    now = write(api, put("/l/0000000002"), put("/quiet/0000000001", parents=True))
+    contender, in_session = partial(put, parents=True, ephemeral=True), {"session": api.owner}
+    write(api, *(contender(name, "x" * 100) for name in names), **in_session)
+    past = write(
+        api, put("/large", "x" * 72_000), put("/small", "x" * 67_000), contender("/l/0000000001"), **in_session
+    )
+    now = write(api, contender("/l/0000000002"), contender("/quiet/0000000001"), **in_session)
     api.pass_time(3)
     api.done("get?key=/large")
     api.site.unread.add(api.member.config.limits.api_unread_bytes // 2 + 1)

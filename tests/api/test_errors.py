@@ -56,6 +56,7 @@ def table():
         (errors.lock_timeout("/l"), 409, "lock_timeout", LOCK, ""),
         (errors.superseded("/l"), 409, "superseded", LOCK, ""),
         (errors.lock_lost("/l"), 409, "lock_lost", LOCK, ""),
+        (errors.latch_conflict("/l"), 409, "latch_conflict", LOCK, "LeaderLatch"),
         (errors.slow_reader(55, 77), 429, "slow_reader", {"revision": 55}, "77"),
         (errors.no_role("/zookeeper/tenants", True), 403, "no_auth", {"key": "/zookeeper/tenants"}, "superuser"),
         (errors.no_role(own := "/zookeeper/quota/zookeeper", True), 403, "no_auth", {"key": own}, "superuser"),

@@ -329,14 +329,14 @@ def test_observers_share_a_large_value_and_a_stalled_one_gets_only_the_last(api)
     one, other = map(writes_to, others)
     stalled.transport.block()
     for value in (b"a" * 2000, b"b" * 2000):
-        api.put("/e/0000000001", value)
+        api.put_contender("/e/0000000001", value)
     assert (len(one), one[1] is other[1]) == (2, True)
     for value in (b"c", b"d"):
         stalled.transport.unblock()
         api.settle()
         stalled.transport.block()
-        api.put("/e/0000000001", value)
-        api.put("/e/0000000001", value.upper())
+        api.put_contender("/e/0000000001", value)
+        api.put_contender("/e/0000000001", value.upper())
     assert leaders(stalled) == [None, b64(b"b" * 2000), b64(b"c"), b64(b"C")]
 
 

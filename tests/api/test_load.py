@@ -53,7 +53,8 @@ def test_each_call_counts_for_its_paths(api):
 def test_an_event_counts_for_each_stream_that_gets_it(api):
     for path in ["watch?prefix=/a"] * 3 + ["election/observe?election=/e"] * 2:
         start(api, path, **ANN)
+    leader, session = put("/e/0000000001", parents=True, ephemeral=True), api.owner
     record(api)
-    write(api, put("/a"), put("/a/b"), put("/a/private", acl=ONLY_CREATOR), put("/e/0000000001", parents=True))
+    write(api, put("/a"), put("/a/b"), put("/a/private", acl=ONLY_CREATOR), leader, session=session)
     assert rows(api) == {"/a": [0, 0, 6, 3], "/a/b": [0, 0, 12, 3], "/e": [0, 0, 4, 2]}
     assert sum(api.member.state.stats.watch_delays.counts) == 8

@@ -79,6 +79,7 @@ class Scene(Model):
     """A key whose name has `private` has an ACL. Only the superuser has a role at /t/a/closed."""
 
     def __init__(self, api, wall, has_roles):
+        session = api.owner
         super().__init__(api, wall)
         self.has_roles = has_roles
         self.users = ["reader", "unlisted", *["stranger", "super"] * has_roles]
@@ -89,7 +90,8 @@ class Scene(Model):
         below_a = ("1-0000000001", "2-private-0000000002", "3-0000000003", "closed", "gone", "private", "private/x")
         others = ("/t/b", "/t/b/private-0000000001", "/t/private", "/t/private/1-0000000001")
         for key in ("/t", "/t/a", *(f"/t/a/{name}" for name in below_a), *others):
-            self.write(put(key, f"old {key}", **(private if "private" in key.rpartition("/")[2] else {})))
+            options = private if "private" in key.rpartition("/")[2] else {}
+            self.write(put(key, f"old {key}", ephemeral=key[-1].isdigit(), **options), session=session)
         holder, waiter, _ = self.contenders("/t/a", "super", False)
         self.values = {PAST: self.revision, HOLDER: holder["token"], WAITER: waiter["token"]}
         self.write(delete("/t/a/gone"), put("/t/a/new"), put("/t/a/newer"))

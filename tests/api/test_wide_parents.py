@@ -19,7 +19,7 @@ from znoded.api.locks import lock_operations, queues
 from znoded.api.locks.queues import contender_of
 from znoded.tree.history.segment import Unreadable
 from znoded.tree.proposals import expire_session
-from znoded.tree.znode import czxid_of
+from znoded.tree.znode import czxid_of, owner_of
 
 LOCK = "/l"
 Fields = dict[str, Any]
@@ -38,8 +38,8 @@ def ask(api: ApiHarness, path: str, fields: Fields) -> HttpClient:
 
 
 def contend(api: ApiHarness, name: str = "x-lock-") -> str:
-    op = {"op": "create", "key": f"{LOCK}/{name}", "value": "", "sequential": True}
-    return str(api.done("txn", {"then": [op]})["results"][0]["key"])
+    op = {"op": "create", "key": f"{LOCK}/{name}", "value": "", "sequential": True, "ephemeral": True}
+    return str(api.done("txn", {"then": [op], "session": api.owner})["results"][0]["key"])
 
 
 def delete(api: ApiHarness, key: str) -> None:
@@ -72,8 +72,8 @@ def test_the_line_is_told_as_of_the_revision_of_the_answer(wide: ApiHarness) -> 
         wide.turn()
     assert not asking.is_answered
     ops: list[Fields] = [{"op": "delete", "key": keys[0]}, {"op": "delete", "key": keys[8]}]
-    ops.append({"op": "create", "key": f"{LOCK}/x-lock-", "value": "", "sequential": True})
-    ask(wide, "txn", {"then": ops})
+    ops.append({"op": "create", "key": f"{LOCK}/x-lock-", "value": "", "sequential": True, "ephemeral": True})
+    ask(wide, "txn", {"then": ops, "session": wide.owner})
     wide.commit()
     wide.settle()
     _, answer = asking.answer()
@@ -141,7 +141,7 @@ def test_no_waiter_seems_first_when_a_lock_delay_renames_the_holder_during_a_loo
     ask(wide, "txn", {"then": others})  # so that catching up takes more than one turn
     wide.commit()
     tree = wide.member.tree
-    [session] = [each for each in tree.sessions.values() if each.ephemerals]
+    session = tree.sessions[owner_of(tree.nodes[f"{LOCK}/x-lock-0000000008".encode()])]
     wide.member.backend.propose([expire_session(tree.time_ms, session.id, session.attach, tree.term)])
     wide.commit()
     firsts = []
@@ -195,14 +195,14 @@ def test_who_has_two_znodes_in_line_counts_once(wide: ApiHarness) -> None:
 def test_of_waiters_with_large_values_fewer_are_told(api: ApiHarness, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(lock_operations, "MAX_LISTED_BYTES", 1_000)
     for number in range(5):
-        api.put(f"{LOCK}/x-000000000{number}", bytes(400))
+        api.put_contender(f"{LOCK}/x-000000000{number}", bytes(400))
     answer = api.done("lock/info", {"lock": LOCK})
     assert (len(listed_keys(answer)), answer["waiting"]) == (2, 4)
 
 
 def test_observers_of_a_wide_election_hear_of_each_leader(wide: ApiHarness, monkeypatch: pytest.MonkeyPatch) -> None:
     for key in [f"{LOCK}/x-000000000{number}" for number in range(4)]:
-        wide.put(key, key.encode())
+        wide.put_contender(key, key.encode())
     observer = wide.dial()
     observer.send(f"election/observe?election={LOCK}")
     wide.settle()
@@ -241,10 +241,12 @@ def test_whatever_happens_in_between_the_line_is_right(steps: list[str], choose:
         patch.setattr(slices, "SLICE", 2)
         api = ApiHarness()
         api.put(LOCK)
+        session = api.owner
         for step in steps:
             keys = line(api)
             if step == "contend":
-                ask(api, "txn", {"then": [{"op": "create", "key": f"{LOCK}/x-", "value": "", "sequential": True}]})
+                op = {"op": "create", "key": f"{LOCK}/x-", "value": "", "sequential": True}
+                ask(api, "txn", {"then": [op | {"ephemeral": choose.random() < 0.8}], "session": session})
                 api.commit()
             elif step == "delete" and keys:
                 ask(api, "txn", {"then": [{"op": "delete", "key": choose.choice(keys)}]})

@@ -6,22 +6,30 @@ Start at lock.py. Each acquire queues as a contender (attempt.py) and returns a 
 the leases periodically, holding.py tracks whether each is still safe, and removal.py deletes the znodes at the end.
 Their requests go through dispatcher.py. cached_config.py reads with subtree.py. It, discovery.py, registration.py
 and an election's observers read again when follower.py says so. Every retry takes its pause from retry.py.
+
+Each name is imported only when it is used, so that a program with one lock starts quickly.
 """
 
-from znoded.common.following import ConfigUnavailable
-from znoded.common.forks import ForkError
-from znoded.common.instances import Instance
-from znoded.common.tenure import Standing
-from znoded.profiles.profile import Profile
-from znoded.recipes.cached_config import CachedConfig
-from znoded.recipes.connection import kazoo_client
-from znoded.recipes.discovery import Discovery
-from znoded.recipes.election import FencedElection, Leader
-from znoded.recipes.errors import AcquireCancelled, AcquireTimeout, LatchConflict, LeaseLost, SessionTimeoutUnknown
-from znoded.recipes.guarded import GuardedTransaction
-from znoded.recipes.lease import Lease
-from znoded.recipes.lock import FencedLock, FencedReadLock, FencedWriteLock
-from znoded.recipes.registration import Registration
+from __future__ import annotations
+
+from importlib import import_module
+from typing import TYPE_CHECKING
+
+if TYPE_CHECKING:
+    from znoded.common.following import ConfigUnavailable
+    from znoded.common.forks import ForkError
+    from znoded.common.instances import Instance
+    from znoded.common.tenure import Standing
+    from znoded.profiles.profile import Profile
+    from znoded.recipes.cached_config import CachedConfig
+    from znoded.recipes.connection import kazoo_client
+    from znoded.recipes.discovery import Discovery
+    from znoded.recipes.election import FencedElection, Leader
+    from znoded.recipes.errors import AcquireCancelled, AcquireTimeout, LatchConflict, LeaseLost, SessionTimeoutUnknown
+    from znoded.recipes.guarded import GuardedTransaction
+    from znoded.recipes.lease import Lease
+    from znoded.recipes.lock import FencedLock, FencedReadLock, FencedWriteLock
+    from znoded.recipes.registration import Registration
 
 __all__ = [
     "AcquireCancelled",
@@ -46,3 +54,30 @@ __all__ = [
     "Standing",
     "kazoo_client",
 ]
+_NAMES = {
+    "common.following": ("ConfigUnavailable",),
+    "common.forks": ("ForkError",),
+    "common.instances": ("Instance",),
+    "common.tenure": ("Standing",),
+    "profiles.profile": ("Profile",),
+    "recipes.cached_config": ("CachedConfig",),
+    "recipes.connection": ("kazoo_client",),
+    "recipes.discovery": ("Discovery",),
+    "recipes.election": ("FencedElection", "Leader"),
+    "recipes.errors": ("AcquireCancelled", "AcquireTimeout", "LatchConflict", "LeaseLost", "SessionTimeoutUnknown"),
+    "recipes.guarded": ("GuardedTransaction",),
+    "recipes.lease": ("Lease",),
+    "recipes.lock": ("FencedLock", "FencedReadLock", "FencedWriteLock"),
+    "recipes.registration": ("Registration",),
+}
+
+
+def __getattr__(name: str) -> object:
+    for module, names in _NAMES.items():
+        if name in names:
+            return getattr(import_module(f"znoded.{module}"), name)
+    raise AttributeError(f"module {__name__!r} has no attribute {name!r}")
+
+
+def __dir__() -> list[str]:
+    return sorted({*globals(), *__all__})

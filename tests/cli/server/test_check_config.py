@@ -9,6 +9,7 @@ from unittest.mock import Mock
 
 import pytest
 
+from tests.support.server_process import free_port
 from znoded.cli.server import machine_checks
 from znoded.command import main
 from znoded.deploy.init.pki import Pki
@@ -165,7 +166,8 @@ def test_certificates(check, tmp_path, text, holder, warning):
 
 def test_a_start_has_the_same_warnings_of_certificates(check):
     main(["certs", ".", "--hosts=zk1"])
-    _, said = check("client.tls = {listen = [':2281'], certificate = 'client.crt', private_key = 'client.key'}")
+    files = "certificate = 'client.crt', private_key = 'client.key'"
+    _, said = check(f"client.tls = {{listen = [':{free_port()}'], {files}}}")
     options = Options()
     options.parseOptions(["--config=z.toml"])
     assert [f"warning: {note}\n" for note in options.notes] == [said]

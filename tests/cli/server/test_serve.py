@@ -77,7 +77,7 @@ def test_a_tenant_takes_sizes_with_units_and_stores_numbers(server):
 
 @pytest.mark.parametrize(("command", "plugin"), [(serve.serve, service), (serve.proxy, proxy_service)])
 def test_the_options_are_those_of_the_plugin(command, plugin):
-    own = {name for option in command.params for name in option.opts} - {"--members"}
+    own = {name for option in command.params for name in option.opts} - {"--members", "--test-control"}
     assert own == {f"-{name}" if len(name) == 1 else f"--{name}" for name in plugin.Options().synonyms} - {
         "--help",
         "--version",

@@ -60,7 +60,7 @@ def test_workers_get_the_sasl_users_of_one_version_of_a_file_that_keeps_changing
     versions = [{f"app{number}": "a", f"ops{number}": "o"} for number in range(9)]
     configs = (parse({"auth": {"sasl_users": users}}) for users in versions)
     monkeypatch.setattr(reloaded, "CHECK_INTERVAL_S", 0)
-    monkeypatch.setattr(reloaded, "_stamp", lambda _path: object())
+    monkeypatch.setattr(reloaded, "stamp_of", lambda _path: object())
     config = with_reloaded_users(next(configs), [f"{tmp_path}/znoded.toml"], lambda: next(configs))
     assert pool.Pool(Clock(), config)._current_settings().sasl_users in versions[2:]
 
