@@ -315,3 +315,15 @@ def test_a_persistent_child_ahead_does_not_cancel_the_delay(tree: TreeHarness, l
     path = contend(holder, lock)
     tree.expire(holder)
     assert (kept(path) in tree.raw.nodes) == (level is Level.INHERITED_ACLS)
+
+
+def test_an_expiry_among_many_nested_locks_calls_the_pulse(tree: TreeHarness, lock: bytes, monkeypatch) -> None:
+    monkeypatch.setattr("znoded.tree.lock_delay.STEPS_PER_PULSE", 2)
+    tree.raw.level, holder, pulses = Level.INHERITED_ACLS, tree.session(1), []
+    for number in range(4):
+        holder.create(lock + b"/%010d" % number)
+    path = contend(holder, lock)
+    tree.raw.pulse = lambda: pulses.append(None)
+    tree.expire(holder)
+    assert kept(path) in tree.raw.nodes
+    assert len(pulses) >= 4
