@@ -150,7 +150,8 @@ class Site(ExitStack):
             #: A revision before any of the znodes.
             self.revision = root.call(Op.SYNC, string(b"/")).zxid
             for path, value, entry in znodes:
-                assert root.call(Op.CREATE, string(path.encode()) + string(value) + vector(entry) + i4(0)).error == 0
+                flags = i4(path == PATH)  # a contender is ephemeral; its session outlasts the test
+                assert root.call(Op.CREATE, string(path.encode()) + string(value) + vector(entry) + flags).error == 0
 
     def dial(self, server, table, caller):
         """Raises OSError, as for a socket that the caller could not open."""

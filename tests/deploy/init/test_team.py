@@ -39,6 +39,7 @@ def test_git_takes_all_but_secrets_and_data(capsys):
     Path(".gitignore").write_text("*.key\n!ca.key\nnotes")
     assert run("certs . --revoke app") == run("certs . --new-ca trust") == update() == 0
     public = {str(path) for path in contents(HERE) if path.suffix not in (".key", ".next", ".p12", ".password")}
+    public.remove("db.backup.toml")  # it looks like a backup, and --update writes it again
     backups = "before-upgrade.backup", "before-upgrade-20270101T000000.backup", "last.backup.age"
     for name in *backups, "notes", "identity.txt", ".znoded-01", "member-1/zk.keytab", "member-1/data/meta", "1.log":
         pki.write_file(Path(name), b"secret")
