@@ -12,7 +12,7 @@ from contextlib import ExitStack, suppress
 
 import pytest
 
-from tests.cli.running import MAIN, Znoded
+from tests.cli.running import MAIN, Znoded, connected
 from tests.support.cluster_processes import CellProcesses
 from tests.support.server_process import ROOT, ServerProcess
 from tests.support.waiting import wait_until
@@ -71,9 +71,9 @@ def stack():
         yield stack
 
 
-def prepared(server):
+def prepared(stack, server):
     znoded = Znoded(server.address)
-    znoded.ok("create", "--parents", ACTIVE)
+    stack.enter_context(connected(server.address)).create(ACTIVE, ephemeral=True, makepath=True)
     znoded.ok("create", "/flag")
     return znoded
 
@@ -105,7 +105,7 @@ def test_each_waiting_command_goes_on(stack, tmp_path, change, way):
     else:
         first = stack.enter_context(ServerProcess(tmp_path, "", cell[0].port, cell[0].admin_port))
         hosts = first.address
-    znoded = prepared(first)
+    znoded = prepared(stack, first)
     (profile := tmp_path / "profile.toml").write_text(f"hosts = '{hosts}'\nauth = 'digest:ann:secret'")
     value = {"hosts": hosts, "admin": first.admin_url, "profile": profile}[way]
     running = {line: Running(stack, f"{line} --{way} {value}") for line in COMMANDS}
@@ -131,7 +131,7 @@ def test_each_waiting_command_goes_on(stack, tmp_path, change, way):
 
 def test_the_survivor_need_not_be_named_and_a_member_that_was_given_up_may_return(stack, tmp_path):
     cell = stack.enter_context(CellProcesses(tmp_path, lambda _number: "client.drain_ms = 0\n"))
-    znoded = prepared(cell[0])
+    znoded = prepared(stack, cell[0])
     wait_until(lambda: len(Connection(cell[2].address).admin.json(LISTENERS)["members"]) == 2)
     standby = Running(stack, f"{LOCK} --admin {cell[2].admin_url}")
     wait_until(lambda: len(znoded.json("ls", "/service")) > 1)
@@ -145,7 +145,7 @@ def test_the_survivor_need_not_be_named_and_a_member_that_was_given_up_may_retur
 
 def test_a_wait_that_cannot_end_says_why(stack, tmp_path):
     server = stack.enter_context(ServerProcess(tmp_path))
-    znoded, hosts = prepared(server), f"--hosts {server.address}"
+    znoded, hosts = prepared(stack, server), f"--hosts {server.address}"
     pin = f"--cluster-id {znoded.json('whoami')['cluster_id']}"
     pinned, by_token, plain = (
         [Running(stack, f"{line} {hosts} {options}") for line in (f"{LOCK} --shared", "watch /flag")]
