@@ -242,3 +242,12 @@ def test_a_wait_without_any_member_ends_with_the_patience_the_timeout_or_the_ses
         world.result(world.new_client("c", patience_s=0).lock(session, "/lock", timeout_s=timeout_s), 3)
     assert world.now_s == pytest.approx(ends_s, abs=0.07)
     assert world.members["c"].connections <= 1 + 21 * ends_s
+
+
+def test_a_guarded_write_fails_after_a_release_that_has_not_reached_the_server(world):
+    held = world.result(world.client.lock(world.session(), "/lock"))
+    world.answer("lock/release", refusal("disk_full", 507))
+    with pytest.raises(ApiError):
+        world.result(held.release())
+    assert world.queue() == [held.key]
+    assert not world.result(held.guard(world.client.txn().put("/data", b"1")).commit()).succeeded

@@ -115,6 +115,9 @@ class Held:
         return txn.when_create_revision(self.key, "=", self.token)
 
     async def _commit(self, send: Callable[[Fields], Awaitable[Fields]], fields: Fields) -> Fields:
+        if self.key not in self.session.held_keys:  # a release may still be on its way to the server
+            never = {"target": "create_revision", "key": self.key, "is": "!=", "number": self.token}
+            fields = {**fields, "compare": [*fields["compare"], never]}
         lost = partial(self._wait_while, Standing.SAFE, Standing.JEOPARDY)
         try:
             return await until_lost(self._client.io, partial(send, fields), lost)
