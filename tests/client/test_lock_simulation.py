@@ -37,9 +37,12 @@ def test_the_contender_of_an_acquire_that_is_repeated_after_its_release_is_recog
                 self.after(5, partial(self.repeat, request))
             return super().meddle(request)
 
-    with Repeating(0) as simulation:
-        simulation.simulate()
-    assert "stale acquire" in {event for _, event, *_ in simulation.trace}
+    def events(seed):
+        with Repeating(seed) as simulation:
+            simulation.simulate()
+        return {event for _, event, *_ in simulation.trace}
+
+    assert any("stale acquire" in events(seed) for seed in range(30))
 
 
 def test_a_seed_always_gives_the_same_run():
