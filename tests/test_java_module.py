@@ -8,6 +8,7 @@ import pytest
 from tests.layout import ROOT
 from znoded import __version__
 from znoded.common.lock_queue import LockQueue, parse
+from znoded.common.shard_set import owners
 from znoded.common.tenure import Tenure
 
 POM = ElementTree.parse(ROOT / "java/pom.xml")
@@ -49,3 +50,10 @@ def test_python_decides_the_standing_as_java_does(words):
             tenure.confirm(int(arguments[0]), int(now_s))
         else:
             assert tenure.standing(int(now_s)).name == step, word
+
+
+@pytest.mark.parametrize("words", vectors("shard-owners.txt"))
+def test_python_assigns_shards_as_java_does(words):
+    workers = words[: words.index("|")]
+    expected = {shard: workers[int(index)] for shard, index in (word.split("=") for word in words[len(workers) + 1 :])}
+    assert owners(reversed(expected), reversed(workers)) == expected
