@@ -69,14 +69,14 @@ final class Contender {
         try {
             create(call, inheritance, data);
         } catch (KeeperException.NoNodeException missing) {
-            inheritance.createPath(fullPath);
+            inheritance.createPath(fullPath, new byte[0], CreateMode.CONTAINER);
             create(call, inheritance, data);
         }
     }
 
     /** Starts to delete the znodes in the background, unless that has begun. */
     Removal leave() {
-        Removal created = new Removal(this);
+        Removal created = new Removal(client, session, "the lock " + fullPath, this::findZnodes);
         synchronized (this) {
             if (removal != null) {
                 return removal;
@@ -88,7 +88,7 @@ final class Contender {
     }
 
     /** Returns the paths of the znodes that may exist, which takes a search if the reply to their creation was lost. */
-    CompletableFuture<List<String>> findZnodes(Session current) {
+    private CompletableFuture<List<String>> findZnodes(Session current) {
         if (mayExist && names.isEmpty()) {
             return findNames(current).thenApply(this::pathsOf);
         }

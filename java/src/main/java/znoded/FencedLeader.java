@@ -7,7 +7,6 @@ import java.util.Objects;
 import java.util.Optional;
 import java.util.Set;
 import java.util.concurrent.ConcurrentHashMap;
-import java.util.concurrent.atomic.AtomicBoolean;
 import java.util.concurrent.atomic.AtomicReference;
 import java.util.function.BiConsumer;
 import java.util.function.Consumer;
@@ -66,7 +65,6 @@ public final class FencedLeader implements AutoCloseable {
 
     private final CuratorFramework client;
     private final String path;
-    private final byte[] data;
     private final Task task;
     private final Lease.Listeners listeners = new Lease.Listeners();
     private final Loop campaign;
@@ -76,9 +74,9 @@ public final class FencedLeader implements AutoCloseable {
     public FencedLeader(CuratorFramework client, String path, String identifier, Task task) {
         this.client = client;
         this.path = PathUtils.validatePath(path);
-        this.data = identifier == null ? null : identifier.getBytes(UTF_8);
         this.task = task;
-        this.campaign = new Loop(client, "candidate for " + path, this::leadOneTerm);
+        byte[] data = identifier == null ? null : identifier.getBytes(UTF_8);
+        this.campaign = new Loop(client, "candidate for " + path, new Campaign(client, path, data, listeners, true, task));
     }
 
     /** Makes one that cannot campaign, for {@link #leader} and {@link #observe}. */
@@ -145,34 +143,6 @@ public final class FencedLeader implements AutoCloseable {
                     wakeup.await(Call.NO_TIMEOUT);
                 }
             }
-        }
-    }
-
-    private void leadOneTerm(Loop loop) throws Exception {
-        Lease lease = new Acquisition(client, path, data, Loop.THROUGH_OUTAGES, Call.NO_TIMEOUT).run(listeners, true);
-        loop.madeProgress();
-        AtomicBoolean isLeading = new AtomicBoolean(true);
-        try {
-            lease.ended.thenRun(() -> {
-                synchronized (isLeading) {
-                    if (isLeading.get()) {
-                        loop.thread.interrupt();
-                    }
-                }
-            });
-            if (loop.isOpen()) {
-                lease.requireHeld();
-                task.lead(lease);
-            }
-        } catch (InterruptedException interrupted) {
-            lease.requireHeld(); // so that the log has the cause of a loss
-            throw interrupted;
-        } finally {
-            synchronized (isLeading) {
-                isLeading.set(false);
-            }
-            Thread.interrupted(); // a pending interrupt would cut the release short
-            lease.release();
         }
     }
 

@@ -5,6 +5,7 @@ import java.util.Collections;
 import java.util.List;
 import org.apache.curator.framework.CuratorFramework;
 import org.apache.curator.utils.ZKPaths;
+import org.apache.zookeeper.CreateMode;
 import org.apache.zookeeper.KeeperException;
 import org.apache.zookeeper.ZooDefs.Ids;
 import org.apache.zookeeper.ZooDefs.Perms;
@@ -17,6 +18,7 @@ final class Inheritance {
     /** What a new znode is for, as in znoded/common/acl_rule.py. */
     enum Use {
         VALUE(Perms.WRITE, Perms.READ | Perms.WRITE),
+        EPHEMERAL(Perms.WRITE | Perms.DELETE, Perms.READ | Perms.WRITE | Perms.DELETE),
         CONTENDER(Perms.CREATE | Perms.DELETE, Perms.READ | Perms.WRITE | Perms.DELETE),
         PARENT_OF_EPHEMERALS(Perms.DELETE, Perms.READ | Perms.WRITE | Perms.DELETE);
 
@@ -66,6 +68,12 @@ final class Inheritance {
         return Ids.OPEN_ACL_UNSAFE.equals(acl) ? null : acl;
     }
 
+    /** Returns the ACL for a new znode: the provided one, or else its parent's. */
+    List<ACL> of(String path, Use use) throws Exception {
+        List<ACL> provided = provided(path);
+        return provided != null ? provided : below(parentOf(path), use);
+    }
+
     /** Returns the ACL for a child of {@code parent}. Throws NoNodeException if that is missing. */
     List<ACL> below(String parent, Use use) throws Exception {
         try {
@@ -80,17 +88,28 @@ final class Inheritance {
         return !isRequest(parent) && canPassOn(parent, use) ? parent : use.request;
     }
 
-    /** Creates a container and its missing parents. Throws NoNodeException if one is deleted meanwhile. */
-    void createPath(String path) throws Exception {
+    /** Creates a path and its missing parents, which are containers. Throws NoNodeException if one goes meanwhile. */
+    void createPath(String path, byte[] data, CreateMode mode) throws Exception {
         if (path.equals("/")) {
             throw new FencedMutex.MissingChrootException();
         }
-        String parent = ZKPaths.getPathAndNode(path).getPath();
         try {
-            createContainer(parent, path);
+            create(path, data, mode);
         } catch (KeeperException.NoNodeException missing) {
-            createPath(parent);
-            createContainer(parent, path);
+            createPath(parentOf(path), new byte[0], CreateMode.CONTAINER);
+            create(path, data, mode);
+        }
+    }
+
+    /** Creates a znode that will have ephemerals below it, unless it exists. */
+    void create(String path, byte[] data, CreateMode mode) throws Exception {
+        List<ACL> acl = of(path, Use.PARENT_OF_EPHEMERALS);
+        try {
+            waiter.await(session.create(path, data, acl, mode));
+        } catch (KeeperException.NodeExistsException anotherWasFirst) {
+            return;
+        } catch (KeeperException.InvalidACLException refusal) {
+            throw explain(refusal, path, acl);
         }
     }
 
@@ -100,20 +119,12 @@ final class Inheritance {
         return isUnknown ? new AclUnknownException(path) : failure;
     }
 
-    private static boolean isRequest(List<ACL> acl) {
-        return Arrays.stream(Use.values()).anyMatch(use -> use.request == acl);
+    private static String parentOf(String path) {
+        return ZKPaths.getPathAndNode(path).getPath();
     }
 
-    private void createContainer(String parent, String path) throws Exception {
-        List<ACL> provided = provided(path);
-        List<ACL> acl = provided != null ? provided : below(parent, Use.PARENT_OF_EPHEMERALS);
-        try {
-            waiter.await(session.createContainer(path, acl));
-        } catch (KeeperException.NodeExistsException anotherWasFirst) {
-            return;
-        } catch (KeeperException.InvalidACLException refusal) {
-            throw explain(refusal, path, acl);
-        }
+    private static boolean isRequest(List<ACL> acl) {
+        return Arrays.stream(Use.values()).anyMatch(use -> use.request == acl);
     }
 
     private static boolean canPassOn(List<ACL> acl, Use use) {

@@ -1,6 +1,11 @@
 package znoded;
 
+import static java.util.concurrent.TimeUnit.NANOSECONDS;
+import static java.util.concurrent.TimeUnit.SECONDS;
+
 import java.io.Closeable;
+import java.util.concurrent.CompletableFuture;
+import java.util.concurrent.Future;
 import org.apache.curator.RetryPolicy;
 import org.apache.curator.framework.CuratorFramework;
 import org.apache.curator.framework.imps.CuratorFrameworkState;
@@ -16,17 +21,25 @@ final class Loop implements Closeable {
 
     /** The policy for a round's requests, which wait through any outage. */
     static final RetryPolicy THROUGH_OUTAGES = new RetryForever(200);
+    /** The time that the application's code gets to end after an interrupt. */
+    static final long STOP_TIMEOUT_NS = SECONDS.toNanos(10);
 
-    private static final Logger LOG = LoggerFactory.getLogger(FencedLeader.class);
+    private static final Logger LOG = LoggerFactory.getLogger(Loop.class);
     private static final long PAUSE_MS = 1_000;
-    private static final long CLOSE_TIMEOUT_MS = 10_000;
 
     final Thread thread;
+    /** Completes in the loop's thread after the last round. Nothing of this class interrupts its actions. */
+    final CompletableFuture<Void> ended = new CompletableFuture<>();
 
     private final CuratorFramework client;
     private final Round round;
-    private volatile boolean isClosed;
+    private volatile boolean isStopped;
     private String lastFailure;
+
+    // The monitor guards the rest.
+    private boolean isInterruptible;
+    /** The warning that the round ignores an interrupt. Null until it is interrupted. */
+    private Future<?> warning;
 
     Loop(CuratorFramework client, String name, Round round) {
         this.client = client;
@@ -35,7 +48,7 @@ final class Loop implements Closeable {
     }
 
     boolean isOpen() {
-        return !isClosed && client.getState() != CuratorFrameworkState.STOPPED;
+        return !isStopped && client.getState() != CuratorFrameworkState.STOPPED;
     }
 
     /** Records that the round got past its last failure. Until then, repeats of that failure are not logged. */
@@ -43,32 +56,72 @@ final class Loop implements Closeable {
         lastFailure = null;
     }
 
-    /** Interrupts the round, and waits up to 10 s for it. */
-    @Override
-    public void close() {
-        isClosed = true;
+    /** Interrupts the round, and logs it if it still runs 10 s later. */
+    synchronized void interrupt() {
+        if (!isInterruptible) {
+            return;
+        }
         thread.interrupt();
+        if (warning == null) {
+            warning = Background.TIMER.schedule(
+                    () -> LOG.warn("{} still runs: the application's code ignores the interrupt", thread.getName()),
+                    STOP_TIMEOUT_NS, NANOSECONDS);
+        }
+    }
+
+    /** Keeps interrupts from the rest of the round, so that it can clean up. The round calls it. */
+    synchronized void shield() {
+        isInterruptible = false;
+        Thread.interrupted();
+        if (warning != null) {
+            warning.cancel(false);
+            warning = null;
+        }
+    }
+
+    /** Interrupts the round, and begins no other. It does not wait. */
+    synchronized void stop() {
+        if (!isStopped) {
+            isStopped = true;
+            interrupt();
+        }
+    }
+
+    /** Waits for the thread until a time of System.nanoTime. An interrupt ends the wait, and stays set. */
+    void join(long endNs) {
         try {
-            thread.join(CLOSE_TIMEOUT_MS);
-            if (thread.isAlive()) {
-                LOG.warn("{} still runs: the application's code ignores the interrupt", thread.getName());
-            }
+            NANOSECONDS.timedJoin(thread, endNs - System.nanoTime());
         } catch (InterruptedException interrupted) {
             Thread.currentThread().interrupt();
         }
     }
 
+    /** Stops the loop, and waits up to 10 s for it. */
+    @Override
+    public void close() {
+        stop();
+        join(System.nanoTime() + STOP_TIMEOUT_NS);
+    }
+
+    private synchronized boolean beginRound() {
+        isInterruptible = isOpen();
+        return isInterruptible;
+    }
+
     private void run() {
-        for (long pauseMs = 0; isOpen(); pauseMs = PAUSE_MS) {
+        for (long pauseMs = 0; beginRound(); pauseMs = PAUSE_MS) {
             try {
                 Thread.sleep(pauseMs);
                 round.run(this);
+                madeProgress();
             } catch (Throwable failure) {
                 if (isOpen() && !failure.toString().equals(lastFailure)) {
                     LOG.warn("{} failed, and tries again every second", thread.getName(), failure);
                 }
                 lastFailure = failure.toString();
             }
+            shield();
         }
+        ended.complete(null);
     }
 }

@@ -67,10 +67,14 @@ final class Session {
 
     /** Returns the client's current session, connected or not. Throws IllegalStateException unless the client runs. */
     static Session of(CuratorFramework client) throws Exception {
+        requireStarted(client);
+        return new Session(client.getZookeeperClient().getZooKeeper());
+    }
+
+    static void requireStarted(CuratorFramework client) {
         if (client.getState() != CuratorFrameworkState.STARTED) {
             throw new IllegalStateException("the Curator client is closed, or was not started");
         }
-        return new Session(client.getZookeeperClient().getZooKeeper());
     }
 
     boolean isAlive() {
@@ -116,10 +120,10 @@ final class Session {
         return reply;
     }
 
-    CompletableFuture<Void> createContainer(String path, List<ACL> acl) {
+    CompletableFuture<Void> create(String path, byte[] data, List<ACL> acl, CreateMode mode) {
         CompletableFuture<Void> reply = new CompletableFuture<>();
         StringCallback callback = (code, same, context, name) -> finish(reply, code, path, null);
-        zooKeeper.create(path, new byte[0], acl, CreateMode.CONTAINER, callback, null);
+        zooKeeper.create(path, data, acl, mode, callback, null);
         return reply;
     }
 

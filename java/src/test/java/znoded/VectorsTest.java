@@ -1,6 +1,7 @@
 package znoded;
 
 import static java.util.stream.Collectors.toList;
+import static java.util.stream.Collectors.toMap;
 import static org.junit.jupiter.api.Assertions.assertEquals;
 import static org.junit.jupiter.api.Assertions.assertFalse;
 
@@ -9,6 +10,7 @@ import java.nio.file.Paths;
 import java.util.Arrays;
 import java.util.Collections;
 import java.util.List;
+import java.util.Map;
 import org.junit.jupiter.api.Test;
 
 /** The decisions that Java repeats from Python. tests/test_java_module.py holds Python to the same files. */
@@ -42,6 +44,16 @@ class VectorsTest {
                     assertEquals(step[1], tenure.standing(now).name(), word + " in " + words);
                 }
             }
+        }
+    }
+
+    @Test
+    void theOwnersOfShards() throws Exception {
+        for (List<String> words : vectors("shard-owners.txt")) {
+            List<String> workers = words.subList(0, words.indexOf("|"));
+            Map<String, String> expected = words.stream().skip(workers.size() + 1).map(word -> word.split("="))
+                    .collect(toMap(pair -> pair[0], pair -> workers.get(Integer.parseInt(pair[1]))));
+            assertEquals(expected, ShardSet.owners(expected.keySet(), workers));
         }
     }
 
