@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Iterator
 from contextlib import suppress
 from itertools import islice
@@ -31,6 +32,8 @@ from znoded.recipes.names import Queue
 
 #: An error message names only so many of a lock's shared holders.
 NAMED_HOLDERS = 3
+#: Numbers in names are sorted by their value up to this length, which is that of a 64-bit number.
+_MAX_DIGITS = 20
 _COLOURS = {HOLDS: "green", WAITS: "", DELAYED: "yellow"}
 
 
@@ -45,6 +48,7 @@ def locks(tree: TreeReader, path: str, waiters: bool, as_json: bool) -> int:
     found, walked = list[tuple[str, list[tuple[Znode, str]]]](), iter(walk)
     while batch := list(islice(walked, tree.batch_size)):
         found += _queues(tree, {znode.path: names for znode, names in batch if names})
+    found.sort(key=lambda each: _natural_order(each[0]))
     if as_json:
         print_json([_fields(lock, queue) for lock, queue in found])
     else:
@@ -61,6 +65,11 @@ def holders_hint(tree: TreeReader, path: str) -> str:
             more = f" and {len(holders) - NAMED_HOLDERS} more" if holders[NAMED_HOLDERS:] else ""
             return f"; it is held by {', '.join(holders[:NAMED_HOLDERS])}{more}" if holders else ""
     return ""
+
+
+def _natural_order(path: str) -> list[str]:
+    """Sort parents before their children, and numbers by their value, so that shard 2 comes before shard 10."""
+    return re.sub("[0-9]+", lambda number: number[0].zfill(_MAX_DIGITS), path).split("/")
 
 
 def _holder_text(znode: Znode, state: str) -> str:
