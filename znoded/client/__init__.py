@@ -4,21 +4,25 @@ Create one with `asyncio_io.asyncio_client` or `twisted_io.twisted_client`. All 
 event loop interface in `io.py`. Begin at `client.py`, which builds requests and fails over between members.
 `connections.py` puts each request on a shared connection (`multiplexed.py`) or on its own (`pool.py`), and `values.py`
 decodes the response. `sessions.py`, `locks.py` and `txn.py` build on those requests. `cached_config.py`,
-`discovery.py` and `registration.py` run in the background, on `follower.py`.
+`discovery.py` and `registration.py` run in the background, on `follower.py`. `leading.py` and `shards.py` run the
+application's tasks, each in the loop of `candidate.py`.
 """
 
 from znoded.client.cached_config import CachedConfig
 from znoded.client.client import Client
 from znoded.client.discovery import Discovery
 from znoded.client.errors import ApiError, HandshakeRefused, LockLost, Unavailable
+from znoded.client.leading import FencedLeader
 from znoded.client.locks import Held
 from znoded.client.registration import Registration
 from znoded.client.sessions import Session
+from znoded.client.shards import Shards
 from znoded.client.txn import Committed, Txn
 from znoded.client.values import Child, Children, Event, Events, Item, Leader, Page, Progress
 from znoded.common.following import ConfigUnavailable
 from znoded.common.forks import ForkError
 from znoded.common.instances import Instance
+from znoded.common.shard_set import ShardsMismatch
 from znoded.common.tenure import Standing
 from znoded.profiles.profile import Profile
 
@@ -33,6 +37,7 @@ __all__ = [
     "Discovery",
     "Event",
     "Events",
+    "FencedLeader",
     "ForkError",
     "HandshakeRefused",
     "Held",
@@ -45,6 +50,8 @@ __all__ = [
     "Progress",
     "Registration",
     "Session",
+    "Shards",
+    "ShardsMismatch",
     "Standing",
     "Txn",
     "Unavailable",

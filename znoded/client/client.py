@@ -8,7 +8,7 @@ import math
 import os
 import random
 from collections import Counter
-from collections.abc import AsyncGenerator, Callable, Mapping
+from collections.abc import AsyncGenerator, Awaitable, Callable, Iterable, Mapping
 from contextlib import aclosing, closing
 from functools import partial
 from types import EllipsisType
@@ -26,12 +26,15 @@ from znoded.client.errors import TRY_ELSEWHERE, ApiError, Unavailable
 from znoded.client.http import Lines, ProtocolError
 from znoded.client.io import Io, Signal
 from znoded.client.keep_alives import KeepAlives
+from znoded.client.leading import FencedLeader
 from znoded.client.locks import FOREVER_S, Held, OnStanding, acquire
 from znoded.client.members import Member, Members, access_of
 from znoded.client.pool import PlainCall
 from znoded.client.registration import Registration
 from znoded.client.retries import MAX_PAUSE_S, Retrier, cause_of
+from znoded.client.run import Options, Runner
 from znoded.client.sessions import KEEP_ALIVES, Session
+from znoded.client.shards import Shards
 from znoded.client.sockets import drop_inherited
 from znoded.client.txn import Acl, Txn
 from znoded.client.values import (
@@ -51,6 +54,7 @@ from znoded.client.values import (
 from znoded.common.config_cache import ConfigOptions, Znodes
 from znoded.common.forks import Origin
 from znoded.common.instances import Entry, Instance, InstanceParser
+from znoded.common.shard_set import S, ShardSet
 
 #: The timeout of one attempt. A working member responds sooner, if only with an error.
 RESPONSE_TIMEOUT_S = 15.0
@@ -72,7 +76,7 @@ URGENT = {
 FORK_REMEDY = "call the client again in this process"
 
 T = TypeVar("T")
-Owned = Session | Registration | CachedConfig[Any]
+Owned = Session | Registration | CachedConfig[Any] | Runner
 
 log = logging.getLogger("znoded.client")
 
@@ -87,7 +91,7 @@ class Client:
     Any number of tasks may share the client: their calls use up to three connections to a member. If a member does not
     multiplex, each lock wait and stream needs its own connection, and at most `max_plain_waits` lock waits get one.
 
-    As an async context manager, it closes its sessions, registrations, caches and connections on exit. In a forked
+    As an async context manager, it closes its connections and all that it has returned on exit. In a forked
     child it opens new connections; the parent's sessions count as lost there, and calls that the parent began raise
     ForkError.
 
@@ -318,6 +322,67 @@ class Client:
     async def check_fence(self, lock: str, token: int) -> bool:
         """Return whether the lock is currently held with this fencing token."""
         return bool((await self.call("fence/check", {"lock": lock, "token": token}))["valid"])
+
+    def lead(
+        self,
+        path: str,
+        task: Callable[[Held], Awaitable[object]],
+        *,
+        identifier: str = "",
+        on_standing: OnStanding | None = None,
+        timeout_s: float = 10.0,
+        session_timeout_ms: int = 10_000,
+        tenant: str | None = None,
+        survive_outage: bool = False,
+        grace_s: float | None = None,
+        acl: Acl | None = None,
+    ) -> FencedLeader:
+        """Return a candidate for `async with`, which runs `task(held)` whenever it leads the election at `path`.
+
+        The task is cancelled at a loss and at the close. The candidate opens its own sessions, with these options.
+        """
+        sessions = self._task_sessions(session_timeout_ms, tenant, survive_outage, grace_s)
+        leader = FencedLeader(self, path, task, Options(identifier, on_standing, timeout_s, sessions, acl))
+        self._owned.add(leader)
+        return leader
+
+    def shards(
+        self,
+        path: str,
+        shards: int | Iterable[S],
+        task: Callable[[S, Held], Awaitable[object]],
+        *,
+        identifier: str = "",
+        on_standing: OnStanding | None = None,
+        timeout_s: float = 10.0,
+        session_timeout_ms: int = 10_000,
+        tenant: str | None = None,
+        survive_outage: bool = False,
+        grace_s: float | None = None,
+        acl: Acl | None = None,
+    ) -> Shards[S]:
+        """Return a worker for `async with`, which runs `task(shard, held)` for its part of the `shards` at `path`.
+
+        `shards` is a count or names. A task is also cancelled when its shard moves. The options are those of `lead`.
+        """
+        sessions = self._task_sessions(session_timeout_ms, tenant, survive_outage, grace_s)
+        options = Options(identifier, on_standing, timeout_s, sessions, acl)
+        register = partial(self.register, session_timeout_ms=session_timeout_ms, tenant=tenant, acl=acl)
+        worker = Shards(self, ShardSet(path, shards), task, options, register)
+        self._owned.add(worker)
+        return worker
+
+    def _task_sessions(
+        self, timeout_ms: int, tenant: str | None, survive_outage: bool, grace_s: float | None
+    ) -> Callable[[], Awaitable[Session]]:
+        """Return a function that opens a session which outlasts this client's block if a task under it still runs."""
+
+        async def open_session() -> Session:
+            session = await self.session(timeout_ms, tenant=tenant, survive_outage=survive_outage, grace_s=grace_s)
+            self._owned.discard(session)
+            return session
+
+        return open_session
 
     # ---- configuration and service discovery
 

@@ -20,6 +20,8 @@ from znoded.common.config_cache import normalized
 MAX_SHARDS = 10_000
 #: The stored set must fit into one request.
 MAX_SET_BYTES = 512 * 1024
+#: How often a worker tries to store the set before it pauses. Only a deletion can undo that write.
+MAX_WRITES = 3
 
 _HEADER = "shards"
 #: What ZooKeeper allows as the name of a znode.
@@ -37,7 +39,7 @@ class ShardsMismatch(ValueError):
 
 
 class ShardSet(Generic[S]):
-    """The `shards` at `path`: a count, or their names in any order. Raises ValueError or TypeError for a bad argument."""
+    """The `shards` at `path`: a count, or their names in any order. Raises ValueError or TypeError."""
 
     def __init__(self, path: str, shards: int | Iterable[S]) -> None:
         self.path = normalized(path)
@@ -116,8 +118,9 @@ def _by_name(shards: int | Iterable[S]) -> dict[str, S]:
     if isinstance(shards, str | bytes | bool) or not isinstance(shards, int | Iterable):
         raise TypeError(f"shards is {shards!r}; it must be a count or a list of names")
     listed = range(shards) if isinstance(shards, int) else list(shards)
-    if not 0 < len(listed) <= MAX_SHARDS:
-        raise ValueError(f"there are {shards if isinstance(shards, int) else len(listed)} shards; use 1 to {MAX_SHARDS}")
+    count = shards if isinstance(shards, int) else len(listed)
+    if not 0 < count <= MAX_SHARDS:
+        raise ValueError(f"there are {count} shards; use 1 to {MAX_SHARDS}")
     by_name: dict[str, S] = {}
     for shard in cast(Iterable[S], listed):
         if not isinstance(shard, str | int) or not _NAME.fullmatch(str(shard)):

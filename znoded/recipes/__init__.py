@@ -1,4 +1,4 @@
-"""Recipes for Kazoo users: locks and elections with fencing tokens, cached configuration and service discovery.
+"""Recipes for Kazoo users: locks, elections and shards with fencing tokens, cached configuration and service discovery.
 
 They work with any ZooKeeper server, and import no server code. See docs/reference/python.md.
 
@@ -6,6 +6,7 @@ Start at lock.py. Each acquire queues as a contender (attempt.py) and returns a 
 the leases periodically, holding.py tracks whether each is still safe, and removal.py deletes the znodes at the end.
 Their requests go through dispatcher.py. cached_config.py reads with subtree.py. It, discovery.py, registration.py
 and an election's observers read again when follower.py says so. Every retry takes its pause from retry.py.
+leading.py and shards.py run the application's tasks, each in the loop of candidate.py.
 
 Each name is imported only when it is used, so that a program with one lock starts quickly.
 """
@@ -19,6 +20,7 @@ if TYPE_CHECKING:
     from znoded.common.following import ConfigUnavailable
     from znoded.common.forks import ForkError
     from znoded.common.instances import Instance
+    from znoded.common.shard_set import ShardsMismatch
     from znoded.common.tenure import Standing
     from znoded.profiles.profile import Profile
     from znoded.recipes.cached_config import CachedConfig
@@ -27,9 +29,11 @@ if TYPE_CHECKING:
     from znoded.recipes.election import FencedElection, Leader
     from znoded.recipes.errors import AcquireCancelled, AcquireTimeout, LatchConflict, LeaseLost, SessionTimeoutUnknown
     from znoded.recipes.guarded import GuardedTransaction
+    from znoded.recipes.leading import FencedLeader
     from znoded.recipes.lease import Lease
     from znoded.recipes.lock import FencedLock, FencedReadLock, FencedWriteLock
     from znoded.recipes.registration import Registration
+    from znoded.recipes.shards import Shards
 
 __all__ = [
     "AcquireCancelled",
@@ -38,6 +42,7 @@ __all__ = [
     "ConfigUnavailable",
     "Discovery",
     "FencedElection",
+    "FencedLeader",
     "FencedLock",
     "FencedReadLock",
     "FencedWriteLock",
@@ -51,6 +56,8 @@ __all__ = [
     "Profile",
     "Registration",
     "SessionTimeoutUnknown",
+    "Shards",
+    "ShardsMismatch",
     "Standing",
     "kazoo_client",
 ]
@@ -58,6 +65,7 @@ _NAMES = {
     "common.following": ("ConfigUnavailable",),
     "common.forks": ("ForkError",),
     "common.instances": ("Instance",),
+    "common.shard_set": ("ShardsMismatch",),
     "common.tenure": ("Standing",),
     "profiles.profile": ("Profile",),
     "recipes.cached_config": ("CachedConfig",),
@@ -66,9 +74,11 @@ _NAMES = {
     "recipes.election": ("FencedElection", "Leader"),
     "recipes.errors": ("AcquireCancelled", "AcquireTimeout", "LatchConflict", "LeaseLost", "SessionTimeoutUnknown"),
     "recipes.guarded": ("GuardedTransaction",),
+    "recipes.leading": ("FencedLeader",),
     "recipes.lease": ("Lease",),
     "recipes.lock": ("FencedLock", "FencedReadLock", "FencedWriteLock"),
     "recipes.registration": ("Registration",),
+    "recipes.shards": ("Shards",),
 }
 
 

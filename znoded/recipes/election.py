@@ -35,7 +35,7 @@ class Leader(NamedTuple):
     epoch: int
 
 
-class _Candidacy(FencedLock):
+class Candidacy(FencedLock):
     """The lock of an election."""
 
     _watches_latches = True
@@ -61,7 +61,7 @@ class FencedElection:
         self.path = path
         self._client = check_client(client)
         self._identifier = identifier
-        self._lock = _Candidacy(
+        self._lock = Candidacy(
             self._client,
             path,
             identifier,

@@ -82,6 +82,7 @@ class Lease:
         self._has_ended: Event = client.handler.event_object()
         #: An event for each thread that is blocked in `wait_until_safe` or in a guarded commit.
         self._paused: set[Event] = set()
+        self._on_end: Callable[[], object] = lambda: None
         self._delay = LockDelay(client, path, nodes, acl, clock)
         self._removal: Event | None = None
         self._removing = client.handler.lock_object()
@@ -214,6 +215,12 @@ class Lease:
 
     # ---- notifying the application
 
+    def _at_end(self, callback: Callable[[], object]) -> None:
+        """Call `callback` at least once when the lease is lost or released, however slow `on_standing` is."""
+        self._on_end = callback
+        if self.standing is Standing.LOST:
+            callback()
+
     @property
     def _was_released_in_time(self) -> bool:
         return self._released_in not in (None, Standing.LOST)
@@ -235,6 +242,8 @@ class Lease:
         if self._origin.is_inherited:  # greenlets survive a fork
             self._has_ended.set()
             return
+        if standing is Standing.LOST:
+            self._on_end()
         with self._guard:
             self._jeopardy_pending |= standing is Standing.JEOPARDY and self._reported is Standing.SAFE
             if standing is self._reported or self._is_notifying or self._was_released_in_time:
