@@ -32,6 +32,8 @@ nav:
       - start/platforms.md
   - Develop:
       - develop/fencing.md
+      - develop/shards.md
+      - develop/whole-service.md
       - develop/java.md
       - develop/sessions.md
       - develop/service-discovery.md

@@ -120,6 +120,18 @@ async def campaign(client, world):
     await client.campaign(await client.session(), world.source)
 
 
+@with_client("lead", "Client.lead", "FencedLeader.start")
+async def lead(client, world):
+    await client.lead(world.deep, lambda _held: Deferred()).start()
+
+
+@with_client("shards", "Client.shards", "Shards.start")
+async def shards(client, world):
+    has_begun = Deferred()
+    await client.shards(world.deep, 1, lambda _shard, _held: has_begun.callback(None) or Deferred()).start()
+    await has_begun
+
+
 @with_client("register", "Client.register", "Registration.start")
 async def register(client, world):
     assert (await client.register(world.source, "192.0.2.1", 80).start()).error is None

@@ -7,7 +7,15 @@ from tests.contract.access.api_calls import is_delayed, set_lock_delay
 from tests.contract.access.call import Calls
 from tests.contract.access.trial import Refused
 from tests.support.waiting import wait_until
-from znoded.recipes import FencedElection, FencedLock, FencedReadLock, FencedWriteLock, Registration
+from znoded.recipes import (
+    FencedElection,
+    FencedLeader,
+    FencedLock,
+    FencedReadLock,
+    FencedWriteLock,
+    Registration,
+    Shards,
+)
 
 CALLS = Calls()
 
@@ -46,6 +54,18 @@ def write_lock(trial, client):
 @with_kazoo("FencedElection", "FencedElection.run", "FencedElection.campaign")
 def election(trial, client):
     FencedElection(client, trial.world.new).run(lambda _lease: trial.observe())
+
+
+@with_kazoo("FencedLeader", "FencedLeader.start")
+def leader(trial, client):
+    started = trial.stack.enter_context(FencedLeader(client, trial.world.deep, lambda _lease, stop: stop.wait()))
+    wait_until(lambda: started.lease)
+
+
+@with_kazoo("Shards", "Shards.start")
+def shards(trial, client):
+    worker = trial.stack.enter_context(Shards(client, trial.world.deep, 1, lambda _shard, _lease, stop: stop.wait()))
+    wait_until(lambda: worker.leases)
 
 
 @with_kazoo("guarded create", "Lease.guarded", "GuardedTransaction.create", "GuardedTransaction.commit")

@@ -30,6 +30,8 @@ NOT_CALLED = {
         *_named("znoded.recipes.", "CachedConfig.start CachedConfig.close Discovery GuardedTransaction.check"),
         *_named("znoded.recipes.", "FencedElection.leader FencedElection.observe FencedLock.contenders"),
         *_named("znoded.recipes.", "Lease.wait_until_over Lease.wait_until_safe kazoo_client"),
+        *_named("znoded.recipes.", "FencedLeader.wait Shards.wait"),
+        *_named("znoded.client.", "FencedLeader.wait Shards.wait"),
         *_named("znoded.recipes.Profile.", "get explaining"),
         *_named("znoded.client.Profile.", "get explaining"),
     ],
@@ -39,7 +41,8 @@ NOT_CALLED = {
             "znoded.client.", "HandshakeRefused Instance Item.of Leader LockLost Page Progress Standing Unavailable"
         ),
         *_named("znoded.recipes.", "AcquireCancelled AcquireTimeout ConfigUnavailable ForkError Instance Leader"),
-        *_named("znoded.recipes.", "LatchConflict LeaseLost SessionTimeoutUnknown Standing"),
+        *_named("znoded.recipes.", "LatchConflict LeaseLost SessionTimeoutUnknown Standing ShardsMismatch"),
+        "znoded.client.ShardsMismatch",
     ],
     "only sets the value of a znode that exists": [
         "znoded edit",
@@ -58,6 +61,8 @@ NOT_CALLED = {
         *_named("znoded.client.", "Held.release Registration.close Session.close"),
         *_named("znoded.recipes.", "FencedElection.cancel FencedLock.cancel FencedLock.close"),
         *_named("znoded.recipes.", "Lease.release Registration.close"),
+        *_named("znoded.recipes.", "FencedLeader.close Shards.close"),
+        *_named("znoded.client.", "FencedLeader.close Shards.close"),
     ],
     "is the user's own request for another ACL": ["znoded acl"],
     "only carries other calls, as in every row of the client": ["api multiplex", "znoded.client.Client.call"],
