@@ -116,6 +116,8 @@ def test_a_start_raises_a_refusal(world, terms):
         with pytest.raises(ApiError, match="no_auth"):
             world.result(recipe.start(), 0.2)
     pytest.raises(TypeError, world.client.shards, PATH, 2, lambda _shard: None).match(r"task\(shard, held\)")
+    pytest.raises(TypeError, world.client.shards, PATH, 2, terms, identifier=7).match("identifier is 7")
+    pytest.raises(ValueError, world.client.shards, PATH, 2, terms, grace_s=-1).match("grace_s is -1")
 
 
 def test_workers_share_evenly_and_only_moved_shards_are_interrupted(world, terms, caplog):

@@ -256,8 +256,7 @@ class Client:
         (default 45 s), and lock holders must pause their work during jeopardy.
         `tenant` tells a proxy for several clusters which cluster to use. Raises ValueError if `grace_s` is negative.
         """
-        if grace_s is not None and not grace_s >= 0:
-            raise ValueError(f"grace_s is {grace_s:g}; it must be 0 or more")
+        _check_grace(grace_s)
         sent_s = self.io.now_s()
         response = await self.call(
             "session/create", {"timeout_ms": timeout_ms, **({"tenant": tenant} if tenant else {})}
@@ -376,6 +375,7 @@ class Client:
         self, timeout_ms: int, tenant: str | None, survive_outage: bool, grace_s: float | None
     ) -> Callable[[], Awaitable[Session]]:
         """Return a function that opens a session which outlasts this client's block if a task under it still runs."""
+        _check_grace(grace_s)
 
         async def open_session() -> Session:
             session = await self.session(timeout_ms, tenant=tenant, survive_outage=survive_outage, grace_s=grace_s)
@@ -657,6 +657,11 @@ def _seconds(timeout_s: float | None) -> float:
     if timeout_s is not None and not timeout_s >= 0:
         raise ValueError(f"timeout_s is {timeout_s:g}; it must be 0 or more, or None for no timeout")
     return math.inf if timeout_s is None else timeout_s
+
+
+def _check_grace(grace_s: float | None) -> None:
+    if grace_s is not None and not grace_s >= 0:
+        raise ValueError(f"grace_s is {grace_s:g}; it must be 0 or more")
 
 
 def _read_options(revision: int | None, serializable: bool) -> dict[str, object]:

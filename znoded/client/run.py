@@ -17,7 +17,7 @@ from znoded.client.txn import Acl
 from znoded.common.config_cache import check_seconds
 from znoded.common.following import ABORT_TIMEOUT_S, is_transient
 from znoded.common.forks import Origin
-from znoded.common.leading import STOP_S, Failures, identifier_or_default
+from znoded.common.leading import STOP_S, Failures, check_identifier, identifier_or_default
 from znoded.common.lock_rules import ANSWER_S
 from znoded.common.shard_set import ShardsMismatch
 
@@ -127,6 +127,7 @@ class Runner(ABC):
     """A recipe that runs tasks from `start` until `close`, which `async with` calls."""
 
     def __init__(self, client: Client, path: str, options: Options) -> None:
+        check_identifier(options.identifier)
         check_seconds("timeout_s", options.timeout_s)
         self.path = path
         self._client = client

@@ -19,6 +19,11 @@ SETTLE_S = 0.05
 REPEAT_S = 60.0
 
 
+def check_identifier(identifier: object) -> None:
+    if not isinstance(identifier, str):
+        raise TypeError(f"identifier is {identifier!r}; it must be text")
+
+
 def identifier_or_default(identifier: str) -> str:
     return identifier or f"{socket.gethostname()}:{os.getpid()}"
 

@@ -38,9 +38,8 @@ class FencedLeader(Runner):
         timeout_s: float = 10.0,
     ) -> None:
         check_thread_task(task, "lease", "stop")
-        super().__init__(client, path, timeout_s)
+        super().__init__(client, path, identifier, timeout_s)
         self._task = task
-        self._identifier = identifier
         self._new_lock = partial(Candidacy, grace_s=grace_s, on_standing=on_standing, survive_outage=survive_outage)
         self._candidate: Candidate | None = None
 

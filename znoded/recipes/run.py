@@ -14,7 +14,7 @@ from kazoo.exceptions import SessionExpiredError
 
 from znoded.common.config_cache import check_seconds
 from znoded.common.following import ABORT_TIMEOUT_S, ConfigUnavailable, is_refusal, is_transient
-from znoded.common.leading import STOP_S, Failures
+from znoded.common.leading import STOP_S, Failures, check_identifier
 from znoded.common.lock_rules import ANSWER_S
 from znoded.common.shard_set import ShardsMismatch
 from znoded.recipes.clock import SYSTEM_CLOCK, Event
@@ -94,10 +94,12 @@ class Run:
 class Runner(ABC):
     """A recipe that runs tasks from `start` until `close`, which a `with` block calls."""
 
-    def __init__(self, client: Any, path: str, timeout_s: float) -> None:
+    def __init__(self, client: Any, path: str, identifier: str, timeout_s: float) -> None:
+        check_identifier(identifier)
         check_seconds("timeout_s", timeout_s)
         self.path = path
         self._client = check_client(client)
+        self._identifier = identifier
         self._timeout_s = timeout_s
         self._run: Run | None = None
 

@@ -46,9 +46,8 @@ class Shards(Runner, Generic[S]):
     ) -> None:
         check_thread_task(task, "shard", "lease", "stop")
         self._set: ShardSet[S] = ShardSet(path, shards)
-        super().__init__(client, self._set.path, timeout_s)
+        super().__init__(client, self._set.path, identifier, timeout_s)
         self._task: Callable[[S, Lease, Any], object] = task
-        self._identifier = identifier
         self._new_lock = partial(FencedLock, grace_s=grace_s, on_standing=on_standing, survive_outage=survive_outage)
         self._worker: _Worker[S] | None = None
 
