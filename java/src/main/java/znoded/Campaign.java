@@ -28,8 +28,7 @@ final class Campaign implements Loop.Round {
 
     @Override
     public void run(Loop loop) throws Exception {
-        Lease lease =
-                new Acquisition(client, path, data, Loop.THROUGH_OUTAGES, Call.NO_TIMEOUT).run(listeners, isElection);
+        Lease lease = acquire(loop);
         long startNs = System.nanoTime();
         try {
             lease.ended.thenRun(loop::interrupt);
@@ -46,6 +45,18 @@ final class Campaign implements Loop.Round {
             if (System.nanoTime() - startNs > LONG_TERM_NS) {
                 loop.madeProgress();
             }
+        }
+    }
+
+    private Lease acquire(Loop loop) throws Exception {
+        Acquisition acquisition = new Acquisition(client, path, data, Loop.THROUGH_OUTAGES, Call.NO_TIMEOUT);
+        try {
+            Lease lease = acquisition.run(listeners, isElection);
+            loop.refusal = null;
+            return lease;
+        } catch (Exception failure) {
+            loop.refusal = loop.isOpen() ? failure : null;
+            throw failure;
         }
     }
 }

@@ -69,7 +69,7 @@ final class Contender {
         try {
             create(call, inheritance, data);
         } catch (KeeperException.NoNodeException missing) {
-            inheritance.createPath(fullPath, new byte[0], CreateMode.CONTAINER);
+            inheritance.createPath(fullPath);
             create(call, inheritance, data);
         }
     }

@@ -88,22 +88,27 @@ final class Inheritance {
         return !isRequest(parent) && canPassOn(parent, use) ? parent : use.request;
     }
 
-    /** Creates a path and its missing parents, which are containers. Throws NoNodeException if one goes meanwhile. */
-    void createPath(String path, byte[] data, CreateMode mode) throws Exception {
+    /** Creates a container and its missing parents. Throws NoNodeException if one is deleted meanwhile. */
+    void createPath(String path) throws Exception {
+        createPath(path, new byte[0], CreateMode.CONTAINER, Use.PARENT_OF_EPHEMERALS);
+    }
+
+    /** Creates a znode unless it exists. Its missing parents become containers. */
+    void createPath(String path, byte[] data, CreateMode mode, Use use) throws Exception {
         if (path.equals("/")) {
             throw new FencedMutex.MissingChrootException();
         }
         try {
-            create(path, data, mode);
+            create(path, data, mode, use);
         } catch (KeeperException.NoNodeException missing) {
-            createPath(parentOf(path), new byte[0], CreateMode.CONTAINER);
-            create(path, data, mode);
+            createPath(parentOf(path));
+            create(path, data, mode, use);
         }
     }
 
-    /** Creates a znode that will have ephemerals below it, unless it exists. */
-    void create(String path, byte[] data, CreateMode mode) throws Exception {
-        List<ACL> acl = of(path, Use.PARENT_OF_EPHEMERALS);
+    /** Creates a znode unless it exists. Throws NoNodeException if its parent is missing. */
+    void create(String path, byte[] data, CreateMode mode, Use use) throws Exception {
+        List<ACL> acl = of(path, use);
         try {
             waiter.await(session.create(path, data, acl, mode));
         } catch (KeeperException.NodeExistsException anotherWasFirst) {

@@ -30,6 +30,8 @@ final class Loop implements Closeable {
     final Thread thread;
     /** Completes in the loop's thread after the last round. Nothing of this class interrupts its actions. */
     final CompletableFuture<Void> ended = new CompletableFuture<>();
+    /** What keeps the rounds from taking part, such as an ACL, or null. The round sets it. */
+    volatile Exception refusal;
 
     private final CuratorFramework client;
     private final Round round;

@@ -16,6 +16,7 @@ import org.apache.zookeeper.Op;
 import org.apache.zookeeper.Watcher;
 import org.apache.zookeeper.data.ACL;
 import org.apache.zookeeper.data.Stat;
+import znoded.Inheritance.Use;
 
 /**
  * Keeps one worker's znodes other than its locks: the set in the data of PATH, and its registration PATH/workers/ID.
@@ -34,8 +35,8 @@ final class ShardRegistry {
     private final String workersPath;
     private final String ownPath;
     private final String id = String.format("%016x%016x", RANDOM.nextLong(), RANDOM.nextLong());
-    /** The mzxid at which the path was seen with the set, so that a check need not read every name again. */
-    private volatile long verifiedZxid;
+    /** The path's Stat when it last had the set, so that a check need not read every name again. */
+    private volatile Stat verified = new Stat();
     /** The last session in which the registration may have been created, or null. */
     private Session registeredIn;
 
@@ -117,16 +118,22 @@ final class ShardRegistry {
     private void checkSet(Session session, Call call, Watcher watcher) throws Exception {
         Stat stat = call.await(session.stat(path, watcher));
         if (stat == null) {
-            new Inheritance(client, session, call).createPath(path, set.data, CreateMode.PERSISTENT);
-        } else if (stat.getMzxid() == verifiedZxid) {
+            new Inheritance(client, session, call).createPath(path, set.data, CreateMode.PERSISTENT, Use.VALUE);
+        } else if (isVerified(stat)) {
             return;
         }
         Session.Znode stored = call.await(session.read(path, watcher));
         if (set.needsWrite(path, stored.data)) {
             call.await(session.multi(singletonList(Op.setData(path, set.data, stored.stat.getVersion()))));
         } else {
-            verifiedZxid = stored.stat.getMzxid();
+            verified = stored.stat;
         }
+    }
+
+    /** A cluster that has lost its data uses its zxids again, so the time counts too. */
+    private boolean isVerified(Stat stat) {
+        Stat known = verified;
+        return stat.getMzxid() == known.getMzxid() && stat.getMtime() == known.getMtime();
     }
 
     /** Replaces the znode of an earlier session in one transaction, so that the other workers move no shard. */
@@ -135,9 +142,9 @@ final class ShardRegistry {
         if (call.await(session.stat(workersPath, null)) == null) {
             // An ACL of its own would be lost with a container.
             CreateMode mode = inheritance.provided(workersPath) == null ? CreateMode.CONTAINER : CreateMode.PERSISTENT;
-            inheritance.create(workersPath, new byte[0], mode);
+            inheritance.create(workersPath, new byte[0], mode, Use.PARENT_OF_EPHEMERALS);
         }
-        List<ACL> acl = inheritance.of(ownPath, Inheritance.Use.EPHEMERAL);
+        List<ACL> acl = inheritance.of(ownPath, Use.EPHEMERAL);
         List<Op> operations = new ArrayList<>();
         if (exists) {
             operations.add(Op.delete(ownPath, -1));

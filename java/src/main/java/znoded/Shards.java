@@ -14,10 +14,12 @@ import java.util.Objects;
 import java.util.Optional;
 import java.util.Set;
 import java.util.concurrent.CompletableFuture;
+import java.util.concurrent.ConcurrentHashMap;
 import java.util.concurrent.CountDownLatch;
 import java.util.concurrent.ExecutionException;
 import java.util.concurrent.TimeoutException;
 import java.util.function.BiConsumer;
+import java.util.stream.Stream;
 import org.apache.curator.framework.CuratorFramework;
 import org.apache.curator.utils.PathUtils;
 import org.slf4j.Logger;
@@ -54,6 +56,8 @@ public final class Shards implements AutoCloseable {
 
     private static final Logger LOG = LoggerFactory.getLogger(Shards.class);
     private static final long START_TIMEOUT_S = 10;
+    /** The wait after a change, so that workers which come or go together move each shard only once. */
+    private static final long SETTLE_MS = 50;
 
     private final CuratorFramework client;
     private final String path;
@@ -69,10 +73,9 @@ public final class Shards implements AutoCloseable {
     /** The leases of the running tasks. Its monitor guards it. */
     private final Map<String, Lease> leases = new HashMap<>();
     private volatile MismatchException mismatch;
-    private volatile Exception refusal;
 
-    // Only the follower's thread uses the rest.
-    private final Map<String, Loop> campaigns = new HashMap<>();
+    // Only the follower's thread changes the rest.
+    private final Map<String, Loop> campaigns = new ConcurrentHashMap<>();
     /** The campaigns that were stopped, and may not have ended. */
     private final List<Loop> stopping = new ArrayList<>();
 
@@ -140,9 +143,11 @@ public final class Shards implements AutoCloseable {
         }
     }
 
-    /** Returns the MismatchException that ended this worker, or the refusal that keeps it from following the others. */
+    /** Returns the MismatchException that ended this worker, or the refusal that keeps it from taking part. */
     public Optional<Exception> error() {
-        return Optional.ofNullable(mismatch != null ? mismatch : refusal);
+        Stream<Exception> refusals =
+                Stream.concat(Stream.of(follower), campaigns.values().stream()).map(loop -> loop.refusal);
+        return Stream.concat(Stream.of(mismatch), refusals).filter(Objects::nonNull).findFirst();
     }
 
     /**
@@ -192,16 +197,17 @@ public final class Shards implements AutoCloseable {
         try (Wakeup wakeup = new Wakeup()) {
             while (loop.isOpen()) {
                 assign(registry.share(wakeup));
-                refusal = null;
+                loop.refusal = null;
                 started.complete(null);
                 loop.madeProgress();
                 wakeup.await(Call.NO_TIMEOUT);
+                Thread.sleep(SETTLE_MS);
             }
         } catch (MismatchException changed) {
             refuse(changed);
         } catch (Exception failure) {
             if (loop.isOpen()) {
-                refusal = failure;
+                loop.refusal = failure;
                 if (started.completeExceptionally(failure)) {
                     loop.stop();
                 }

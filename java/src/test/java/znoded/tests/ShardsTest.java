@@ -180,6 +180,19 @@ class ShardsTest extends LocalServer {
     }
 
     @Test
+    void aRefusedLockIsTheErrorUntilItIsAllowed() throws Exception {
+        admin.create().forPath("/jobs", new byte[0]);
+        admin.create().withACL(Ids.READ_ACL_UNSAFE).forPath("/jobs/shards");
+        try (Shards worker = started(1, IDLE)) {
+            waitUntil(() -> worker.error().isPresent());
+            assertEquals(KeeperException.Code.NOAUTH, ((KeeperException) worker.error().get()).code());
+            admin.delete().forPath("/jobs/shards");
+            waitUntil(() -> worker.leases().size() == 1);
+            assertEquals(Optional.empty(), worker.error());
+        }
+    }
+
+    @Test
     void aClosedClientEndsTheWorker() throws Exception {
         Shards worker = new Shards(admin, "/jobs", 1, "only", IDLE);
         worker.start();
