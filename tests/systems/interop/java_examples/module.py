@@ -50,6 +50,11 @@ class Page {
         Thread.sleep(100);
     }
 
+    static void runNextJob(int shard, long token) throws Exception {
+        System.out.println("shard " + shard);
+        Thread.sleep(1_000);
+    }
+
     public static void main(String[] arguments) throws Exception {
         String hosts = arguments[0];
         Connection database = DriverManager.getConnection(arguments[1]);
