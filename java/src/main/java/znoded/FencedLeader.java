@@ -76,7 +76,8 @@ public final class FencedLeader implements AutoCloseable {
         this.path = PathUtils.validatePath(path);
         this.task = task;
         byte[] data = identifier == null ? null : identifier.getBytes(UTF_8);
-        this.campaign = new Loop(client, "candidate for " + path, new Campaign(client, path, data, listeners, true, task));
+        this.campaign = new Loop(client, "candidate for " + path,
+                new Campaign(client, path, data, listeners, true, task));
     }
 
     /** Makes one that cannot campaign, for {@link #leader} and {@link #observe}. */
@@ -95,6 +96,11 @@ public final class FencedLeader implements AutoCloseable {
             throw new IllegalStateException("a candidate needs a task; pass an identifier and a task to campaign");
         }
         campaign.thread.start();
+    }
+
+    /** Returns the refusal that keeps this candidate from taking part, such as by an ACL. It keeps trying. */
+    public Optional<Exception> error() {
+        return Optional.ofNullable(campaign.refusal);
     }
 
     /** Returns the current leader, if there is one. In an outage it throws when the client's retry policy ends. */
