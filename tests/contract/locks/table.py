@@ -16,18 +16,20 @@ from tests.contract.locks.libraries.base import (
     LOCK,
     LOCKS,
     LONG_S,
+    LOOPS,
     READ_LOCK,
     REGISTRATION,
+    SHARDS,
 )
 from tests.contract.locks.libraries.client import Asyncio, Twisted
 from tests.contract.locks.libraries.command import LockCommand
 from tests.contract.locks.libraries.java import Java
 from tests.contract.locks.libraries.plain_http import PlainHttp
 from tests.contract.locks.libraries.recipes import Kazoo, KazooFromHosts
-from tests.contract.locks.scripts import copies, guarded, leaders, locks, registrations
+from tests.contract.locks.scripts import copies, guarded, leaders, locks, loops, registrations
 from tests.contract.locks.world import SHORT_S
 
-RECIPES = (*LOCKS, GUARDED, *COPIES, REGISTRATION)
+RECIPES = (*LOCKS, GUARDED, *COPIES, REGISTRATION, *LOOPS)
 PYTHON = (Kazoo, KazooFromHosts, Asyncio, Twisted, PlainHttp, LockCommand)
 LIBRARIES = (*PYTHON, Java)
 #: What a script may need beside its recipe. CALLS are repeated calls that raise errors, and a callback.
@@ -74,6 +76,7 @@ def of(recipes):
 
 lock, election, transaction = of(LOCKS), of((ELECTION,)), of((GUARDED,))
 copy, registration = of(COPIES), of((REGISTRATION,))
+loop, shards = of(LOOPS), of((SHARDS,))
 TARGETS = ("znode", "session")
 
 #: Whatever happens to the members, all of this goes on when a quorum is back.
@@ -83,10 +86,12 @@ GOES_ON = [
     *transaction(guarded.a_commit_tells_the_truth_and_the_next_works),
     *copy(copies.a_copy_goes_on),
     *registration(registrations.an_instance_stays_listed),
+    *loop(loops.no_task_is_interrupted),
 ]
 STEPS_COMPLETE = [
     *lock(locks.a_step_completes, step=locks.STEPS),
     *registration(registrations.a_close_completes),
+    *loop(loops.a_close_completes),
 ]
 
 # fmt: off
@@ -111,12 +116,16 @@ TABLE = {
             *copy(copies.a_start_in_an_outage_takes_the_saved_value_or_raises),
             *registration(registrations.a_start_in_an_outage_returns_and_registers_later),
             *registration(registrations.a_close_completes),
+            *loop(loops.a_start_in_an_outage_returns_and_serves_later),
+            *loop(loops.a_close_completes),
         ], faults.long_outage, 3),
         "holders": Scene([
             *lock(locks.a_holder_with_grace_outlasts_the_timeout, GRACE),
             *lock(locks.a_holder_is_lost_when_its_time_is_over),
             *lock(locks.a_holder_is_lost_when_its_time_is_over, GRACE, grace_s=[locks.SHORT_GRACE_S]),
             *transaction(guarded.a_commit_does_not_wait_beyond_the_loss, is_cut_off=(False, True)),
+            *loop(loops.tasks_with_grace_outlast_the_timeout, GRACE),
+            *loop(loops.tasks_stop_when_their_time_is_over_and_begin_again),
         ], faults.long_outage, 3, SHORT_S),
         "lock-delay": Scene([
             *of((LOCK,))(locks.a_lost_lock_keeps_its_delay),
@@ -130,6 +139,7 @@ TABLE = {
             *lock(locks.work_is_told_to_stop_and_can_queue_again, CALLS, target=TARGETS),
             *transaction(guarded.a_cancelled_holder_cannot_write, target=TARGETS),
             *registration(registrations.an_instance_returns_after_an_operator_has_expired_it),
+            *loop(loops.tasks_begin_again_after_each_of_several_losses, target=TARGETS),
         ], members=3, min_timeout_s=SHORT_S),
         "silence": Scene([
             *lock(locks.a_silent_holder_pauses_before_the_next_begins),
@@ -137,6 +147,7 @@ TABLE = {
             *election(leaders.an_observer_outlives_its_session),
             *copy(copies.a_copy_outlives_its_session),
             *registration(registrations.an_instance_outlives_its_session),
+            *loop(loops.a_silent_worker_is_replaced_and_returns),
         ], members=3, min_timeout_s=SHORT_S),
     },
     "lost reply": {
@@ -153,6 +164,8 @@ TABLE = {
             *copy(copies.a_change_survives_the_loss_of_each_reply),
             *registration(registrations.a_start_survives_the_loss_of_each_reply),
             *registration(registrations.a_close_survives_the_loss_of_each_reply),
+            *loop(loops.a_start_survives_the_loss_of_each_reply),
+            *loop(loops.a_close_survives_the_loss_of_each_reply),
         ]),
         "then an outage": Scene(
             lock(locks.an_acquire_that_fails_after_any_lost_reply_leaves_nothing, DEADLINES, outage_after=range(5))
@@ -164,6 +177,7 @@ TABLE = {
             *election(leaders.a_refused_login_is_not_an_empty_election),
             *copy(copies.a_refused_login_replaces_no_value),
             *registration(registrations.a_registration_names_a_refused_login),
+            *loop(loops.a_start_names_a_refused_login, REFUSALS),
         ], faults.required_login),
     },
     "changed ACL": {
@@ -177,12 +191,15 @@ TABLE = {
             *transaction(guarded.a_refused_commit_is_no_loss),
             *copy(copies.an_acl_replaces_no_value),
             *registration(registrations.a_start_names_an_acl),
+            *loop(loops.a_start_names_an_acl, REFUSALS),
         ]),
+        "holders": Scene(loop(loops.a_worker_queues_again_when_an_acl_allows_it), min_timeout_s=SHORT_S),
         "hidden changes": Scene([
             *lock(locks.a_waiter_notices_a_release_that_an_acl_hid, CALLS),
             *election(leaders.an_observer_notices_a_change_that_an_acl_hid),
             *copy(copies.a_copy_notices_a_change_that_an_acl_hid, changes_again=(False, True)),
             *registration(registrations.an_instance_returns_after_an_acl_hid_its_deletion),
+            *loop(loops.a_worker_notices_a_leave_that_an_acl_hid),
         ]),
     },
     "missing chroot": {
@@ -191,6 +208,7 @@ TABLE = {
             *election(leaders.a_missing_chroot_is_not_an_empty_election, CHROOTS),
             *copy(copies.a_missing_chroot_replaces_no_value, CHROOTS),
             *registration(registrations.a_start_names_a_missing_chroot, CHROOTS),
+            *loop(loops.a_start_names_a_missing_chroot, CHROOTS, REFUSALS),
         ]),
     },
     "emptied server": {
@@ -201,6 +219,7 @@ TABLE = {
             *transaction(guarded.a_holder_cannot_write_to_an_emptied_server),
             *copy(copies.a_copy_follows_an_emptied_server),
             *registration(registrations.an_instance_returns_to_an_emptied_server),
+            *loop(loops.a_worker_returns_to_an_emptied_server),
         ], faults.emptied_server, min_timeout_s=SHORT_S),
     },
     "quick changes": {
@@ -211,6 +230,11 @@ TABLE = {
             *transaction(guarded.a_released_lease_cannot_write),
             *copy(copies.quick_changes_cost_what_changed),
             *registration(registrations.an_instance_follows_quick_deletions_and_restarts),
+            *loop(loops.quick_joins_and_leaves_end_in_balance),
+            *loop(loops.a_task_that_raises_is_tried_again),
+            *loop(loops.a_lock_is_kept_until_its_task_has_ended),
+            *shards(loops.another_set_is_refused),
+            *shards(loops.a_worker_ends_when_the_set_changes),
         ]),
     },
 }
@@ -218,6 +242,7 @@ TABLE = {
 
 NO_LIBRARY = (PlainHttp, LockCommand)
 GAPS = (
+    Gap((Java,), LOOPS, None, "Driver.java has no commands for them yet"),
     Gap((Java,), (READ_LOCK, *COPIES, REGISTRATION), None, "Curator's own recipes serve"),
     Gap((Java,), RECIPES, GRACE, "Curator gives a session up after one timeout"),
     Gap((Java,), RECIPES, RELEASE_AFTER_LOSS, "the session that Curator gave up expires, with the whole delay"),

@@ -11,7 +11,7 @@ from kazoo.exceptions import KazooException
 from kazoo.security import OPEN_ACL_UNSAFE, make_acl, make_digest_acl
 
 from tests.contract.locks.libraries.base import Options
-from tests.contract.locks.libraries.recipes import RECONNECT
+from tests.contract.locks.libraries.recipes import RECONNECT, OnClient
 from tests.recipes.proxy import Proxy
 from tests.support.waiting import WAIT_TIMEOUT_S, wait_until
 from znoded.testing import Cluster, Server
@@ -68,6 +68,12 @@ class Case:
         self.library = self._make_library(Options(hosts, self.path, self.recipe, self.cache_file, **options))
         self.stack.callback(self.library.close)
         return self.library
+
+    def open_peer(self):
+        """Return the Kazoo recipes on the operator's client, which no fault of the relays and no ACL meets."""
+        peer = OnClient(self.world.client, Options(self.world.servers.hosts, self.path, self.recipe, self.cache_file))
+        self.stack.callback(peer.close)
+        return peer
 
     @contextmanager
     def at_the_leader(self):

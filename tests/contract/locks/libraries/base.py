@@ -2,11 +2,14 @@
 
 from dataclasses import dataclass
 from pathlib import Path
+from typing import NamedTuple
 
 from tests.support.waiting import InThread
+from znoded.common.tenure import Standing
 
 LOCK, READ_LOCK, ELECTION = LOCKS = ("lock", "read lock", "election")
 CONFIG, DISCOVERY = COPIES = ("configuration", "discovery")
+LEADER_LOOP, SHARDS = LOOPS = ("leader loop", "shards")
 GUARDED, REGISTRATION = "guarded transaction", "registration"
 #: What a contender shows to others.
 IDENTIFIER = "candidate"
@@ -14,10 +17,21 @@ IDENTIFIER = "candidate"
 ADDRESS, PORT = "192.0.2.1", 8000
 #: Longer than any wait of a test, so that neither a timeout nor an expiry can do a library's work.
 LONG_S = 600
+#: The phases of a task: at work, told to stop, and over.
+RUNS, STOPS, ENDED = "runs", "stops", "ended"
 
 
 class Lost(Exception):
     """A guarded transaction was refused because its lease has ended."""
+
+
+class Task(NamedTuple):
+    """One call of a loop's task, as it is now. A leader's shard is 0."""
+
+    shard: int
+    token: int
+    phase: str
+    standing: Standing
 
 
 @dataclass(frozen=True)
@@ -44,6 +58,11 @@ class Library:
     `leader()` is `(identifier, epoch)` or None, and after `observe()`, `observed` has each of them.
 
     `follow(timeout_s)` and `register(timeout_s)` return the library's own started object, and `stop(it)` closes that.
+
+    Loops: `serve(timeout_s, shard_count, failures)` starts a leader loop or a shard worker, `leave()` closes it, and
+    `error()` is its exception or None. `tasks()` has a `Task` for each call of the task since the last `serve`. The
+    first `failures` calls raise at once. The others run until they are told to stop, and then end, but not between
+    `linger(True)` and `linger(False)`.
     """
 
     uses_api = False

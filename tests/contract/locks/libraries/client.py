@@ -2,11 +2,23 @@
 
 import asyncio
 from contextlib import aclosing
+from functools import partial
 
 from twisted.internet.defer import Deferred
 from twisted.internet.epollreactor import EPollReactor
 
-from tests.contract.locks.libraries.base import ADDRESS, CONFIG, IDENTIFIER, LONG_S, PORT, READ_LOCK, Library, Lost
+from tests.contract.locks.libraries.base import (
+    ADDRESS,
+    CONFIG,
+    IDENTIFIER,
+    LONG_S,
+    PORT,
+    READ_LOCK,
+    SHARDS,
+    STOPS,
+    Lost,
+)
+from tests.contract.locks.libraries.tasks import LINGER_POLL_S, PythonLibrary, TaskLog
 from tests.support.waiting import InThread, wait_until
 from znoded.client import ApiError, LockLost
 from znoded.client.asyncio_io import asyncio_client
@@ -40,7 +52,7 @@ class Coroutine:
         return self._result
 
 
-class Asyncio(Library):
+class Asyncio(PythonLibrary):
     uses_api = True
     marker = b"/v1/lock/"
 
@@ -133,6 +145,25 @@ class Asyncio(Library):
     def register(self, timeout_s):
         options = {"timeout_s": timeout_s, "session_timeout_ms": 1000 * self.options.timeout_s}
         return self._start(lambda: self.client.register(self.path, ADDRESS, PORT, **options))
+
+    def serve(self, timeout_s, shard_count, failures):
+        self.task_log = TaskLog(failures)
+        task = partial(self._task, self.task_log)
+        options = {"identifier": IDENTIFIER, "timeout_s": timeout_s, **self.outage_options}
+        options["session_timeout_ms"] = 1000 * self.options.timeout_s
+        if self.recipe == SHARDS:
+            self.worker = self._start(lambda: self.client.shards(self.path, shard_count, task, **options))
+        else:
+            self.worker = self._start(lambda: self.client.lead(self.path, partial(task, 0), **options))
+
+    async def _task(self, task_log, shard, held):
+        with task_log.call(shard, held) as call:
+            try:
+                await self.client.io.signal().wait()
+            finally:
+                call.phase = STOPS
+                while self.lingers:
+                    await self.client.io.sleep(LINGER_POLL_S)
 
     def stop(self, started):
         self.begin(started.close()).result()

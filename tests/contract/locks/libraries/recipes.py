@@ -1,6 +1,8 @@
 """`znoded.recipes`, on the program's KazooClient and on "HOST:PORT"."""
 
+import time
 from contextlib import ExitStack
+from functools import partial
 
 from kazoo.client import KazooClient
 
@@ -11,16 +13,28 @@ from tests.contract.locks.libraries.base import (
     IDENTIFIER,
     PORT,
     READ_LOCK,
-    Library,
+    SHARDS,
+    STOPS,
     Lost,
 )
+from tests.contract.locks.libraries.tasks import LINGER_POLL_S, PythonLibrary, TaskLog
 from tests.support.waiting import InThread, wait_until
-from znoded.recipes import CachedConfig, Discovery, FencedElection, FencedLock, FencedReadLock, LeaseLost, Registration
+from znoded.recipes import (
+    CachedConfig,
+    Discovery,
+    FencedElection,
+    FencedLeader,
+    FencedLock,
+    FencedReadLock,
+    LeaseLost,
+    Registration,
+    Shards,
+)
 
 RECONNECT = {"max_tries": -1, "max_delay": 1}
 
 
-class KazooFromHosts(Library):
+class KazooFromHosts(PythonLibrary):
     lease = None
 
     def open(self):
@@ -71,11 +85,35 @@ class KazooFromHosts(Library):
     def register(self, timeout_s):
         return self.stack.enter_context(Registration(self.client, self.path, ADDRESS, PORT, timeout_s=timeout_s))
 
+    def serve(self, timeout_s, shard_count, failures):
+        self.task_log = TaskLog(failures)
+        task, options = partial(self._task, self.task_log), {"timeout_s": timeout_s, **self.outage_options}
+        if self.recipe == SHARDS:
+            self.worker = Shards(self.client, self.path, shard_count, task, IDENTIFIER, **options)
+        else:
+            self.worker = FencedLeader(self.client, self.path, partial(task, 0), IDENTIFIER, **options)
+        self.stack.enter_context(self.worker)
+
+    def _task(self, task_log, shard, lease, stop):
+        with task_log.call(shard, lease) as call:
+            stop.wait()
+            call.phase = STOPS
+            while self.lingers:
+                time.sleep(LINGER_POLL_S)
+
     def stop(self, started):
         started.close()
 
     def close(self):
         self.stack.close()
+
+
+class OnClient(KazooFromHosts):
+    """Uses a client that it does not own."""
+
+    def __init__(self, client, options):
+        super().__init__(options)
+        self.client = client
 
 
 class Kazoo(KazooFromHosts):
