@@ -131,6 +131,25 @@ def test_workers_share_evenly_and_only_moved_shards_are_interrupted(world, terms
     assert (len(first.leases), second.leases, len(terms), caplog.messages) == (12, {}, 24, [])
 
 
+def test_a_shard_that_comes_back_waits_for_its_earlier_task(world, terms):
+    began = []
+
+    async def task(shard, _held):
+        began.append(shard)
+        try:
+            await world.client.io.sleep(1e6)
+        finally:
+            await world.client.io.sleep(5)
+
+    worker = started(world, world.client.shards(PATH, 2, task))
+    world.result(worker.leases[0].session.close())
+    world.result(started(world, world.client.shards(PATH, 2, terms)).close())
+    world.run(2)
+    assert (len(terms), sorted(began)) == (1, [0, 1])
+    world.run(5)
+    assert sorted(began) == [0, 0, 1, 1]
+
+
 def test_another_set_is_refused_at_the_start_and_ends_a_running_worker(world, terms):
     worker = started(world, world.client.shards(PATH, ["a", "b"], terms))
     with pytest.raises(ShardsMismatch, match="stop all workers"):

@@ -85,6 +85,8 @@ class _Worker(Generic[S]):
         self._owned: dict[S, Candidate] = {}
         #: Each candidate whose loop runs, also after its shard has moved, with the signal of that loop's end.
         self._running: dict[Candidate, tuple[S, Signal]] = {}
+        #: That signal for each shard's latest candidate.
+        self._latest: dict[S, Signal] = {}
 
     @property
     def leases(self) -> dict[S, Held]:
@@ -133,10 +135,13 @@ class _Worker(Generic[S]):
             if shard not in self._owned:
                 path, task = self._set.lock_path(shard), partial(self._task, shard)
                 self._owned[shard] = candidate = Candidate(self._run, path, task, self._stored.check_unchanged)
-                self._running[candidate] = shard, self._run.io.signal()
-                self._run.io.spawn(self._serve(candidate))
+                previous, self._latest[shard] = self._latest.get(shard), self._run.io.signal()
+                self._running[candidate] = shard, self._latest[shard]
+                self._run.io.spawn(self._serve(candidate, previous))
 
-    async def _serve(self, candidate: Candidate) -> None:
+    async def _serve(self, candidate: Candidate, previous: Signal | None) -> None:
+        if previous is not None:  # the shard has come back, and its earlier task may have outlived its lock
+            await previous.wait()
         await candidate.loop()
         self._running.pop(candidate)[1].set()
 

@@ -88,6 +88,8 @@ class _Worker(Generic[S]):
         self._owned: dict[S, Candidate] = {}
         #: Each candidate whose thread runs, also after its shard has moved, with the event of that thread's end.
         self._running: dict[Candidate, tuple[S, Event]] = {}
+        #: That event for each shard's latest candidate.
+        self._latest: dict[S, Event] = {}
         run.on_stop = self._stop
 
     @property
@@ -136,9 +138,11 @@ class _Worker(Generic[S]):
     def _start(self, shard: S) -> None:
         lock, handler = self._new_lock(self._set.lock_path(shard)), self._run.client.handler
         candidate = Candidate(self._run, lock, partial(self._task, shard), self._stored.check_unchanged)
-        ended = handler.event_object()
+        previous, ended = self._latest.get(shard), handler.event_object()
 
         def serve() -> None:
+            if previous is not None:  # the shard has come back, and its earlier task may have outlived its lock
+                previous.wait()
             candidate.loop()
             del self._running[candidate]
             ended.set()
@@ -150,7 +154,7 @@ class _Worker(Generic[S]):
             del self._running[candidate]
             self._follower.succeeded(is_finished=False)
             raise
-        self._owned[shard] = candidate
+        self._owned[shard], self._latest[shard] = candidate, ended
 
 
 class _StoredSet:

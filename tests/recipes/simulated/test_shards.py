@@ -61,6 +61,27 @@ def test_a_task_that_does_not_stop_keeps_its_shard_and_no_other(sim, client, oth
     assert shares(leaving, staying) == [0, 3]
 
 
+def test_a_shard_that_comes_back_waits_for_its_earlier_task(sim, client, other, runs):
+    began = []
+
+    def task(shard, _lease, stop):
+        began.append(shard)
+        stop.wait()
+        sim.sleep(5)
+
+    worker = Shards(client, PATH, 2, task).start()
+    sim.sleep(0.5)
+    for shard, lease in worker.leases.items():
+        other.delete(lease.node)
+        sim.until(lambda shard=shard: not sim.children(f"{PATH}/shards/{shard}"))
+    with Shards(other, PATH, 2, runs):
+        sim.sleep(0.5)
+    sim.sleep(2)
+    assert (len(runs), sorted(began)) == (1, [0, 1])
+    sim.sleep(5)
+    assert sorted(began) == [0, 0, 1, 1]
+
+
 def test_a_deleted_registration_interrupts_nothing(sim, client, other, runs):
     Shards(client, PATH, 4, runs).start()
     sim.sleep(0.5)
