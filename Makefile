@@ -217,6 +217,7 @@ bench: $(VENV)/installed-bench ## benchmark against ZooKeeper and etcd, and meas
 	$(BIN)/python -m bench.deployment
 	$(BIN)/python -m bench.scale
 	$(BIN)/python -m bench.failover
+	$(BIN)/python -m bench.shards
 	$(BIN)/python -m bench.costs
 	if command -v etcd >/dev/null; then $(BIN)/python -m bench --etcd; else echo 'etcd is not measured: install etcd-server'; fi
 	if command -v etcd >/dev/null && command -v etcdctl >/dev/null; then $(BIN)/python -m bench.interfaces; \
