@@ -31,6 +31,7 @@ client_infos = st.builds(ClientInfo, byte_strings, byte_strings)
 _FIELDS: list[tuple[object, st.SearchStrategy[Any]]] = [
     (fields.Int, ints),
     (fields.Long, longs),
+    (fields.Byte, st.integers(0, 255)),
     (fields.Boolean, st.booleans()),
     (fields.TrailingBoolean, st.none() | st.booleans()),
     (fields.Buffer, byte_strings),

@@ -12,8 +12,9 @@ from znoded.jute.records import Acl, CreateRequest
 from znoded.tree import proposals
 from znoded.tree.acl import OPEN_ACL, SUPER
 from znoded.tree.commands import TXN
+from znoded.tree.create import CONTAINER
 from znoded.tree.tree import MAX_ADDED_ACL_ENTRIES
-from znoded.tree.txn_records import Kind, TxnOp, TxnReply, TxnRequest
+from znoded.tree.txn_records import Kind, Parents, TxnOp, TxnReply, TxnRequest
 
 ANN, BOB = (b"digest", b"ann:hash"), (b"digest", b"bob:\xff")
 C, D, R, W = Perm.CREATE, Perm.DELETE, Perm.READ, Perm.WRITE
@@ -28,8 +29,8 @@ def below(acl, *identities, level=CURRENT):
     return tree, tree.session(2, *identities)
 
 
-def put(client, *paths, flags=0, acl=None, infix=None):
-    ops = tuple(TxnOp(Kind.PUT, path, b"", acl, flags, -1, infix, True) for path in paths)
+def put(client, *paths, flags=0, acl=None, infix=None, parents=Parents.PERSISTENT):
+    ops = tuple(TxnOp(Kind.PUT, path, b"", acl, flags, -1, infix, parents) for path in paths)
     return TxnReply.decode(Reader(client.send(TXN, TxnRequest(client.id, (), ops, ()).encode())[1])).err
 
 
@@ -99,3 +100,28 @@ def test_below_level_8_nothing_is_inherited():
 def test_the_entries_that_one_transaction_inherits_are_limited(more, error):
     _, client = below(tuple(Acl(31 + 32 * n, b"world", b"anyone") for n in range(999)))
     assert put(client, *(b"/p/%d" % n for n in range(MAX_ADDED_ACL_ENTRIES // 1000 + more))) == error
+
+
+@pytest.mark.parametrize(
+    ("parent", "acl", "path", "level", "container"),
+    [
+        (OPEN_ACL, None, b"/p/s/i", CURRENT, b"/p/s"),
+        (only(*ANN) + world(R), world(R) + only(*ANN), b"/p/s/i", CURRENT, b"/p/s"),
+        (OPEN_ACL, only(*ANN), b"/p/a/s/i", CURRENT, b"/p/a/s"),
+        (OPEN_ACL, only(*ANN), b"/p/s/i", CURRENT, None),
+        (world(C | R), None, b"/p/s/i", CURRENT, None),
+        (OPEN_ACL, None, b"/p/i", CURRENT, None),
+        (OPEN_ACL, None, b"/zookeeper/quota/p/i", CURRENT, None),
+        (OPEN_ACL, None, b"/p/s/i", Level.ACCESS, None),
+    ],
+)
+def test_a_new_parent_is_a_container_on_request_unless_it_has_an_acl_of_its_own(parent, acl, path, level, container):
+    tree, client = below(parent, ANN, level=level)
+    assert put(client, path, acl=acl, parents=Parents.CONTAINER) == ErrorCode.OK
+    assert tree.raw.kinds == ({container: CONTAINER} if container else {})
+
+
+def test_a_refused_transaction_leaves_no_container():
+    tree, client = below(OPEN_ACL)
+    assert put(client, b"/p/s/i", b"/p/t/..", parents=Parents.CONTAINER) == ErrorCode.BAD_ARGUMENTS
+    assert (tree.raw.kinds, tree.children(b"/p")) == ({}, [])

@@ -104,11 +104,18 @@ class Txn:
         ephemeral: bool = False,
         sequential: bool = False,
         parents: bool = False,
+        parent_container: bool = False,
         acl: Acl | None = None,
     ) -> Self:
-        """Add an operation that creates a key, which must not exist."""
+        """Add an operation that creates a key, which must not exist.
+
+        With `parent_container`, a parent that `parents` creates for the key goes with its last child, unless it gets an
+        ACL of its own. That needs feature level 8, and a server of 0.10 refuses it.
+        """
         flags = {"ephemeral": ephemeral, "sequential": sequential, "parents": parents}
-        return self._op("create", key, value=encoded(value), **flags, acl=acl)
+        return self._op(
+            "create", key, value=encoded(value), **flags, parent_container=parent_container or None, acl=acl
+        )
 
     def set(self, key: str, value: bytes, version: int = -1) -> Self:
         """Add an operation that sets an existing key. Its version must match, unless `version` is -1."""

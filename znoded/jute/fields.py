@@ -60,6 +60,7 @@ def _encode_trailing_boolean(value: bool | None) -> bytes:
 
 Int = Annotated[int, Codec(Reader.int, encode_int, 4)]
 Long = Annotated[int, Codec(Reader.long, encode_long, 8)]
+Byte = Annotated[int, Codec(Reader.byte, lambda value: bytes([value]), 1)]
 Boolean = Annotated[bool, Codec(Reader.boolean, encode_boolean, 1)]
 TrailingBoolean = Annotated[bool | None, Codec(_read_trailing_boolean, _encode_trailing_boolean, 0)]
 Buffer = Annotated[bytes | None, Codec(Reader.buffer, encode_buffer, 4)]

@@ -55,6 +55,10 @@ class Reader:
         value: builtins.int = LONG.unpack_from(self.data, self._take(8))[0]
         return value
 
+    def byte(self) -> builtins.int:
+        """Read one unsigned byte."""
+        return self.data[self._take(1)]
+
     def boolean(self) -> bool:
         """Read a one-byte boolean; anything but 0 is true."""
         return self.data[self._take(1)] != 0

@@ -17,7 +17,7 @@ from znoded.jute.ops import CreateFlags
 from znoded.jute.primitives import INT, JuteError, Reader, encode_buffer
 from znoded.jute.records import SetDataRequest
 from znoded.tree.acl import READ, Acls
-from znoded.tree.create import create_node, next_number
+from znoded.tree.create import CONTAINER, create_node, next_number
 from znoded.tree.delete import delete_node
 from znoded.tree.history.authors import Cause, with_cause
 from znoded.tree.paths import nearest, numbered, parent_of
@@ -29,6 +29,7 @@ from znoded.tree.txn_records import (
     Compare,
     Kind,
     OpResult,
+    Parents,
     Relation,
     Target,
     TxnOp,
@@ -166,7 +167,8 @@ def _create(tree: Tree, owner: Session, path: bytes, op: TxnOp) -> bytes:
     uses = _VALUE_USES if op.flags not in _EPHEMERAL else _EPHEMERAL_USES if op.infix is None else _LOCK_USES
     use, parent_use = uses if op.acl is None and tree.level >= _INHERITED_ACLS else (0, 0)
     if op.parents:
-        _create_parents(tree, owner, path, op.acl, parent_use)
+        is_container = op.parents == Parents.CONTAINER and tree.level >= _INHERITED_ACLS
+        _create_parents(tree, owner, path, op.acl, parent_use, is_container)
     if op.infix is not None and op.flags in _SEQUENTIAL:
         number = numbered(b"", next_number(tree, parent_of(path)))
         path += number + (op.infix.replace(b"\0", number) if tree.level >= Level.ACCESS else op.infix)
@@ -174,10 +176,19 @@ def _create(tree: Tree, owner: Session, path: bytes, op: TxnOp) -> bytes:
     return new_path
 
 
-def _create_parents(tree: Tree, owner: Session, path: bytes, acl: Acls | None, use: int) -> None:
+def _create_parents(tree: Tree, owner: Session, path: bytes, acl: Acls | None, use: int, is_container: bool) -> None:
+    """Create the missing parents of `path`. With `is_container`, the last is a container if nothing is lost with it."""
     end = path.find(b"/", len(nearest(path, tree.nodes)))
     while end > 0:
         if path[:end] not in tree.nodes:
             tree.pulse()
             create_node(tree, owner, path[:end], _EMPTY, acl, CreateFlags.PERSISTENT, use=use)
+            if is_container and end == path.rfind(b"/") and _is_replaceable(tree, path[:end]):
+                tree.replace_kind(path[:end], CONTAINER)
         end = path.find(b"/", end + 1)
+
+
+def _is_replaceable(tree: Tree, path: bytes) -> bool:
+    """Return whether a new znode has its parent's ACL, and is none of the server's settings."""
+    acl, above = (set(tree.acls.get(each, ())) for each in (path, parent_of(path)))
+    return acl == above and not path.startswith(b"/zookeeper/")

@@ -3,7 +3,7 @@
 request   long owner, vector<compare>, vector<op> then, vector<op> otherwise
 compare   ustring path, int target, int relation, buffer value, long number
 op        int kind, ustring path, buffer data, vector<ACL> or null (inherited), int flags, int version,
-          ustring infix or null, boolean parents
+          ustring infix or null, byte parents
 reply     boolean holds, int failed op or -1, int its error, vector<{ustring path, buffer znode}>
 """
 
@@ -12,7 +12,7 @@ from __future__ import annotations
 from enum import IntEnum
 from typing import Annotated, TypeAlias
 
-from znoded.jute.fields import Boolean, Buffer, Codec, Int, Long, Record, UString, record, vector_of
+from znoded.jute.fields import Boolean, Buffer, Byte, Codec, Int, Long, Record, UString, record, vector_of
 from znoded.jute.records import Acls
 
 #: The version and revision of a missing znode in a compare. Real versions skip -1 (`znode.next_version`).
@@ -49,6 +49,15 @@ class Kind(IntEnum):
     DELETE = 4
 
 
+class Parents(IntEnum):
+    """Whether an op creates the missing parents of its znode. Release 0.10 reads this as a boolean."""
+
+    NONE = 0
+    PERSISTENT = 1
+    #: From level 8, the znode's own parent is a container, unless it gets another ACL than the znode above it.
+    CONTAINER = 2
+
+
 @record
 class Compare(Record):
     """A transaction's condition on one znode. The operand is `value` for Target.VALUE, and otherwise `number`."""
@@ -71,7 +80,7 @@ class TxnOp(Record):
     flags: Int
     version: Int
     infix: UString
-    parents: Boolean
+    parents: Byte
 
 
 @record

@@ -30,7 +30,7 @@ from znoded.tree.options import TreeOptions
 from znoded.tree.paths import check_path, numbered, parent_of
 from znoded.tree.tenants.state import ROOT as POLICIES
 from znoded.tree.tree import Tree
-from znoded.tree.txn_records import Compare, Kind, TxnOp, TxnRequest
+from znoded.tree.txn_records import Compare, Kind, Parents, TxnOp, TxnRequest
 from znoded.tree.znode import aversion_of, czxid_of, data_of, mzxid_of, owner_of, version_of
 
 TOPS = [b"/a", b"/t", b"/u"]
@@ -233,7 +233,8 @@ class WriteGenerator:
         acl = self.pick([None, getattr(request, "acl", ())])
         infix = self.pick([None, None, None, b"", b"__lock__", b"/", b"-\0-"])
         flags = flags if self._sometimes(0.2) else flags % 4
-        return TxnOp(kind, path, getattr(request, "data", None), acl, flags, version, infix, has_parents)
+        parents = self.pick([Parents.PERSISTENT, Parents.CONTAINER]) if has_parents else Parents.NONE
+        return TxnOp(kind, path, getattr(request, "data", None), acl, flags, version, infix, parents)
 
     def _compare(self):
         path = self._path()

@@ -21,7 +21,7 @@ from znoded.net.http.errors import RouteError
 from znoded.tree.acl import Identities
 from znoded.tree.cost import CommandCosts
 from znoded.tree.history.history import PastNode
-from znoded.tree.txn_records import Compare, Kind, OpResult, Relation, Target, TxnOp, TxnRequest
+from znoded.tree.txn_records import Compare, Kind, OpResult, Parents, Relation, Target, TxnOp, TxnRequest
 from znoded.tree.znode import owner_of, parsed_stat, stat_of
 
 #: A separate scheduler queue, so that keep-alives do not wait for reads or lock waiters.
@@ -221,6 +221,7 @@ def _compare(fields: Fields) -> Compare:
 
 def _op(fields: Fields) -> TxnOp:
     flags = _EPHEMERAL * fields.get("ephemeral", False) | _SEQUENTIAL * fields.get("sequential", False)
+    parents = Parents.CONTAINER if fields.get("parent_container") else Parents.PERSISTENT
     return TxnOp(
         _KINDS[fields["op"]],
         fields["key"].encode(),
@@ -229,7 +230,7 @@ def _op(fields: Fields) -> TxnOp:
         flags,
         fields.get("version", -1),
         None,
-        fields.get("parents", False),
+        parents if fields.get("parents") else Parents.NONE,
     )
 
 
