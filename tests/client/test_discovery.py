@@ -1,10 +1,12 @@
 """Registration and discovery over the HTTP API."""
 
+from itertools import permutations
+
 import pytest
 
 from tests.client.loops import Process
 from tests.client.world import PRIVATE, refusal, worlds
-from znoded.client import ApiError, ConfigUnavailable, Instance
+from znoded.client import ApiError, ConfigUnavailable, Instance, Registration
 
 PATH = "/services/billing"
 KEY = f"{PATH}/h:1"
@@ -188,3 +190,74 @@ def test_it_backs_off_from_a_client_that_deletes_each_new_key(world, caplog):
     world.answer("get", None)
     world.run(2)
     assert registration.is_registered
+
+
+@worlds("asyncio", "twisted")
+def test_an_update_changes_the_key_in_place_and_outlasts_a_deletion(world, found):
+    registration = register(world, "old", metadata={"zone": "a"})
+    world.result(registration.update(payload="new"))
+    assert world.result(world.client.get(KEY)).version == 1
+    world.results([registration.update(metadata={"zone": "b"}), registration.update(payload="newer")], 0.2)
+    world.delete(KEY)
+    world.run(0.1)
+    assert found.instances == (registration.instance,) == (Instance("h:1", "h", 1, None, "newer", {"zone": "b"}),)
+
+
+def test_a_refused_update_changes_nothing(world, found):
+    registration = register(world, "old")
+    world.answer("txn", refusal("no_auth", 403))
+    assert world.refused(registration.update(payload="new")) == "no_auth"
+    world.answer("txn", None)
+    world.run(0.1)
+    assert (registration.instance.payload, registration.is_registered, registration.error) == ("old", True, None)
+    assert found.instances == (registration.instance,)
+
+
+@pytest.mark.parametrize("metadata", [None, {"zone": "a"}])
+def test_a_drained_instance_is_not_listed_until_a_new_start(world, found, metadata):
+    registration = register(world, metadata=metadata)
+    world.result(registration.drain())
+    world.run(100)
+    assert (found.instances, registration.is_registered, registration.error) == ((), False, None)
+    assert (KEY.encode() in world.tree.nodes) == bool(metadata)
+    world.result(registration.close())
+    world.result(registration.start(), 0.1)
+    world.run()
+    assert found.instances == (Instance("h:1", "h", 1, None, None, metadata or {}),)
+
+
+@pytest.mark.parametrize("metadata", [None, {}])
+@pytest.mark.parametrize("order", list(permutations(range(3))))
+@pytest.mark.parametrize("end", [Registration.close, Registration.drain])
+def test_equal_entries_are_one_instance_until_the_last_ends(world, found, caplog, end, order, metadata):
+    workers = world.results([world.new_client().register(PATH, "h", 1, metadata=metadata).start() for _ in order], 1)
+    living = [workers[number] for number in order]
+    while living:
+        world.run()
+        assert found.instances == (living[0].instance,)
+        assert {(each.is_registered, each.error) for each in living} == {(True, None)}
+        world.result(living[0].update(payload=len(living)))
+        world.run()
+        assert [each.payload for each in found.instances] == [len(living)]
+        world.results([each.update(payload=len(living)) for each in living[1:]])
+        world.result(end(living.pop()))
+    world.run()
+    assert (found.instances, caplog.records) == ((), [])
+
+
+@pytest.mark.parametrize("acl", [None, PRIVATE])
+def test_a_service_goes_with_its_last_instance_unless_it_has_its_own_acl(world, acl):
+    world.result(world.client.put("/services", b""))
+    registration = register(world, client=world.new_client(user=("alice", "secret")), acl=acl)
+    world.result(registration.close())
+    world.run(70)
+    assert (PATH.encode() in world.tree.nodes) == bool(acl)
+
+
+def test_it_registers_at_a_server_that_knows_no_containers(world, found, caplog):
+    def answer(request):
+        return refusal("bad_request", 400) if "parent_container" in request.fields["then"][-1] else None
+
+    world.answer("txn", answer)
+    registration = register(world)
+    assert (found.instances, caplog.records) == ((registration.instance,), [])

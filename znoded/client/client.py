@@ -53,7 +53,7 @@ from znoded.client.values import (
 )
 from znoded.common.config_cache import ConfigOptions, Znodes
 from znoded.common.forks import Origin
-from znoded.common.instances import Entry, Instance, InstanceParser
+from znoded.common.instances import Entry, Instance, InstanceParser, Metadata
 from znoded.common.shard_set import S, ShardSet
 
 #: The timeout of one attempt. A working member responds sooner, if only with an error.
@@ -423,6 +423,7 @@ class Client:
         id: str | None = None,
         ssl_port: int | None = None,
         payload: object = None,
+        metadata: Metadata = None,
         timeout_s: float = 10.0,
         session_timeout_ms: int = 10_000,
         tenant: str | None = None,
@@ -431,9 +432,10 @@ class Client:
         """Return the registration of an instance of the service at `path`, for `async with`.
 
         The instance is registered again after a lost session or a deletion. It replaces an earlier one with the same
-        `id`, which is "ADDRESS:PORT" by default. `payload` is stored as JSON. Raises ValueError for a bad argument.
+        `id`, which is "ADDRESS:PORT" by default. Registrations with equal arguments are one instance. `payload` is
+        stored as JSON, and `metadata` is for Spring Cloud Zookeeper. Raises ValueError for a bad argument.
         """
-        entry = Entry(path, address, port, id=id, ssl_port=ssl_port, payload=payload, log=log)
+        entry = Entry(path, address, port, id=id, ssl_port=ssl_port, payload=payload, metadata=metadata, log=log)
         # Only the cluster ends this session: giving it up in an outage would delist a running instance.
         open_session = partial(self.session, session_timeout_ms, tenant=tenant, survive_outage=True, grace_s=math.inf)
         registration = Registration(self, entry, open_session, acl, timeout_s)

@@ -58,7 +58,7 @@ class Follower:
         self._schedule = ReadSchedule()
         #: The process in which it runs; None while it does not.
         self._origin: Origin | None = None
-        self._is_open = self._is_reconnected = False
+        self._is_open = self._is_reconnected = self._is_woken = False
         self._changes: dict[str, Change] = {}
         self._changed = io.signal()
         self._cancels: list[Callable[[], None]] = []
@@ -86,6 +86,11 @@ class Follower:
             self._origin = None
             for cancel in self._cancels:
                 cancel()
+
+    def wake(self) -> None:
+        """Ask for another read, as a change does."""
+        self._is_woken = True
+        self._changed.set()
 
     def succeeded(self, revision: int, znodes: int = 0, is_finished: bool = True) -> None:
         """Note a good read, which has all changes up to `revision`. The other arguments are those of ReadSchedule."""
@@ -142,7 +147,7 @@ class Follower:
     async def _wait_for_change(self, timeout_s: float) -> None:
         """Wait until the watch is open, and there is a change or `timeout_s` has passed."""
         self._changed = self._io.signal()
-        if not (self._is_reconnected or self._changes):
+        if not (self._is_reconnected or self._changes or self._is_woken):
             await wait_for(self._io, self._changed, timeout_s)
         while not self._is_open:
             self._changed = self._io.signal()
@@ -153,7 +158,7 @@ class Follower:
         began_s, schedule, is_retried = self._io.now_s(), self._schedule, False
         current = Round(self._changes, self._is_reconnected, schedule.begin(began_s, self._is_reconnected))
         schedule.is_read &= not (self._changes or self._is_reconnected)
-        self._changes, self._is_reconnected = {}, False
+        self._changes, self._is_reconnected, self._is_woken = {}, False, False
         try:
             await self._refresh(current)
         except Exception as error:

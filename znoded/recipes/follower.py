@@ -53,6 +53,10 @@ class Follower:
         """Whether the last read succeeded, and neither a change nor a disconnect has come since."""
         return not self._changed.is_set() and self._schedule.is_read and self.client.connected and not self.is_closed
 
+    def wake(self) -> None:
+        """Ask for another round, as a watch event does."""
+        self._changed.set()
+
     def stop(self) -> None:
         """End `rounds`, and any wait in `result`."""
         if not self.connection.origin.is_inherited:

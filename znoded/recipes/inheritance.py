@@ -62,6 +62,17 @@ class Inheritance:
             self._doubt = error
         return [Entry(use, INHERIT)]
 
+    def passes_on(self, parent: Acl, use: int) -> bool:
+        """Return whether a new child of a znode with this ACL is known to get the same ACL."""
+        caller = Caller(self._perms, self._logins)
+        parent = unmasked(parent, caller) or parent
+        try:
+            acl = self._client.default_acl or choose_acl(parent, caller, use)
+        except NoAcl:
+            return False
+        entries = {(perms, each) for perms, to in acl for each in (self._logins() if to.scheme == "auth" else [to])}
+        return bool(parent) and entries == set(parent)
+
     @contextmanager
     def explaining(self, path: str) -> Iterator[None]:
         """Raise AclRefused if a create at `path` has asked the server for an ACL, and has got none."""

@@ -49,6 +49,10 @@ NOT_CALLED = {
         "znoded.client.Txn.set",
         "znoded.recipes.GuardedTransaction.set_data",
     ],
+    "only sets or deletes an instance's znode; if that is missing, the rows of `Registration.start` apply": [
+        *_named("znoded.client.Registration.", "update drain"),
+        *_named("znoded.recipes.Registration.", "update drain"),
+    ],
     "is the protocol's own delete, with which a program may also remove a policy on purpose": [
         "api delete",
         *_named("znoded.client.", "Client.delete Client.delete_recursive Txn.delete"),

@@ -35,6 +35,9 @@ async def main():
                 break
         assert written == sorted(tokens) and not session.is_lost
 
+        async with client.register("/services/s", "h", 1, payload="p"), client.discover("/services/s") as service:
+            assert [each.payload for each in service.instances] == ["p"]
+
 asyncio.run(main())
 """
 

@@ -1,10 +1,12 @@
 """Registration and discovery on Kazoo, and the observers of an election."""
 
+import json
 from contextlib import ExitStack
+from itertools import permutations
 
 import pytest
 from kazoo.exceptions import ConnectionClosedError, NoAuthError
-from kazoo.security import make_digest_acl
+from kazoo.security import CREATOR_ALL_ACL, OPEN_ACL_UNSAFE, make_acl, make_digest_acl
 
 from tests.recipes.simulated.conftest import LOCK
 from znoded.common import config_cache
@@ -14,6 +16,7 @@ from znoded.recipes import ConfigUnavailable, Discovery, FencedElection, Instanc
 PATH = "/services/billing"
 NODE = f"{PATH}/h:1"
 PRIVATE = [make_digest_acl("alice", "secret", all=True)]
+ALICE = [("digest", "alice:secret")]
 
 
 @pytest.fixture
@@ -190,6 +193,139 @@ def test_a_service_that_is_too_large_keeps_its_list(sim, other, found, register,
     monkeypatch.setattr(config_cache, "MAX_ZNODES", 1)
     first, _ = register(other), register(other, id="second")
     assert (found.instances, "more than 1 znodes" in str(found.error)) == ((first.instance,), True)
+
+
+def test_an_update_changes_the_entry_in_place_and_outlasts_the_session(sim, client, other, found, seen, register):
+    registration = register(client, "old", metadata={"zone": "a"})
+    first = other.exists(NODE)
+    registration.update(payload="new")
+    assert (other.exists(NODE).czxid, other.exists(NODE).version) == (first.czxid, 1)
+    registration.update(metadata={"zone": "b"})
+    sim.server.expire(client.client_id[0])
+    sim.sleep(3)
+    assert found.instances == (registration.instance,) == (Instance("h:1", "h", 1, None, "new", {"zone": "b"}),)
+
+
+def test_a_refused_update_changes_nothing(sim, client, other, found, register):
+    registration = register(client, "old")
+    pytest.raises(ValueError, registration.update, payload=b"bytes")
+    other.set_acls(NODE, [make_acl("world", "anyone", read=True)])
+    pytest.raises(NoAuthError, registration.update, payload="new").match(NODE)
+    sim.sleep(1)
+    assert (registration.instance.payload, registration.is_registered, registration.error) == ("old", True, None)
+    assert found.instances == (registration.instance,)
+
+
+def test_a_replaced_instance_neither_updates_nor_drains_its_successor(sim, app, client, found, register):
+    old, new = register(client, "old", metadata={}), register(app.connect(), "new")
+    old.update(payload="older")
+    old.drain()
+    sim.sleep(1)
+    assert found.instances == (new.instance,)
+
+
+@pytest.mark.parametrize("metadata", [None, {"zone": "a"}])
+def test_a_drained_instance_is_not_listed_until_a_new_start(sim, client, other, found, register, metadata):
+    registration = register(client, metadata=metadata)
+    registration.drain()
+    if metadata:
+        fields = json.loads(other.get(NODE)[0])
+        assert (fields["enabled"], fields["payload"]["metadata"]["instance_status"]) == (False, "OUT_OF_SERVICE")
+    else:
+        assert sim.children(PATH) == []
+    registration.update(payload="new")
+    sim.sleep(1)
+    assert found.instances == ()
+    sim.server.expire(client.client_id[0])
+    sim.sleep(100)
+    assert (found.instances, registration.is_registered, registration.error) == ((), False, None)
+    registration.close()
+    registration.start()
+    sim.settle()
+    assert found.instances == (Instance("h:1", "h", 1, None, "new", metadata or {}),)
+
+
+@pytest.mark.parametrize("metadata", [None, {}])
+@pytest.mark.parametrize("order", list(permutations(range(3))))
+@pytest.mark.parametrize("end", [Registration.close, Registration.drain])
+def test_equal_entries_are_one_instance_until_the_last_ends(sim, app, exits, found, end, order, metadata):
+    payloads = {"a": 1, "b": 2}, {"b": 2, "a": 1}, {"a": 1, "b": 2}
+    workers = [Registration("a", PATH, "h", 1, payload=each, metadata=metadata) for each in payloads]
+    for start in [app.spawn(exits.enter_context, each) for each in workers]:
+        start.result()
+    living = [workers[number] for number in order]
+    while living:
+        sim.settle()
+        assert found.instances == (living[0].instance,)
+        assert {(each.is_registered, each.error) for each in living} == {(True, None)}
+        end(living.pop())
+    sim.settle()
+    assert (found.instances, sim.records) == ((), [])
+
+
+def test_any_of_equal_entries_updates_their_instance(sim, found, seen, register):
+    workers = [register("a", "first") for _ in range(3)]
+    for worker, payload in zip(workers * 2, ["second"] * 3 + [1, 2, 3], strict=True):
+        worker.update(payload=payload)
+        sim.settle()
+        assert (seen[-1], [each.is_registered for each in workers]) == ([payload], [True] * 3)
+    assert sim.records == []
+
+
+def test_the_expiry_of_an_equal_predecessor_does_not_delist_its_successor(sim, client, found, seen, register):
+    crashed = sim.program("crashed")
+    predecessor = crashed.connect()
+    register(predecessor)
+    crashed.cut()
+    successor = register(client)
+    sim.sleep(60)
+    assert ([] in seen[1:], found.instances, successor.is_registered) == (False, (successor.instance,), True)
+    crashed.mend()
+
+
+@pytest.mark.parametrize(
+    ("above", "default_acl", "stays"),
+    [
+        (None, None, False),
+        (None, PRIVATE, False),
+        (PRIVATE, None, False),
+        (PRIVATE, CREATOR_ALL_ACL, False),
+        ([make_digest_acl(each, "secret", True, True, True, True) for each in ("alice", "bob")], None, False),
+        (OPEN_ACL_UNSAFE, PRIVATE, True),
+        ([make_acl("world", "anyone", read=True, create=True)], None, True),
+    ],
+)
+def test_a_service_goes_with_its_last_instance_unless_it_has_its_own_acl(sim, app, other, above, default_acl, stays):
+    if above:
+        other.create("/services", acl=above)
+    with Registration(app.connect(auth_data=ALICE, default_acl=default_acl), PATH, "h", 1):
+        sim.sleep(70)
+        assert sim.children(PATH) == [NODE]
+    sim.sleep(70)
+    assert (sim.children("/services"), b"/services" in sim.server.tree.nodes) == ([PATH] * stays, True)
+
+
+@pytest.mark.parametrize("exists", [True, False])
+def test_a_start_does_not_wait_after_a_race_for_the_services_znode(sim, app, client, other, exits, exists):
+    if exists:
+        other.ensure_path(PATH)
+    start = app.spawn(exits.enter_context, Registration(client, PATH, "h", 1))
+    app.run_to_reply(Op.GET_ACL)
+    other.delete(PATH) if exists else other.ensure_path(PATH)
+    app.mend()
+    sim.sleep(0.5)
+    assert (sim.children(PATH), start.result().is_registered, sim.records) == ([NODE], True, [])
+
+
+def test_a_service_that_went_during_an_outage_is_empty_at_once(sim, app, client, other, exits, register):
+    registration = register(other)
+    found = exits.enter_context(Discovery(client, PATH))
+    app.cut()
+    registration.close()
+    sim.sleep(70)
+    app.mend()
+    sim.sleep(5)
+    assert (other.exists(PATH), found.instances, found.error) == (None, (), None)
 
 
 @pytest.mark.parametrize("is_own", [True, False])

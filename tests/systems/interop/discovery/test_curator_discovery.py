@@ -1,9 +1,11 @@
 """Curator's ServiceDiscovery and both Python libraries find each other's instances."""
 
 import asyncio
+import subprocess
 from pathlib import Path
 
 import pytest
+from kazoo.client import KazooClient
 
 from tests.support.waiting import wait_until
 from tests.systems.interop.java_programs import VARIANTS, compile_java, maven_class_path
@@ -16,9 +18,9 @@ PATH = "/services/billing"
 #: Each payload, and how Java prints it.
 PAYLOADS = [
     (None, "null"),
-    ("text", "text"),
-    (7, "7"),
-    ({"zone": "a", "tags": [1]}, "{zone=a, tags=[1]}"),
+    ("text", "null"),
+    ({"zone": "a"}, "null"),
+    ({"zone": "a", "tags": [1], "@class": "java.util.HashMap"}, "{zone=a, tags=[1]}"),
     ({"zone": "b", "@class": "Service$Details"}, "Details(b)"),
 ]
 JAVA = Instance("j:1", "j", 1, 2, {"@class": "Service$Details", "zone": "java"})
@@ -35,7 +37,7 @@ def test_each_side_finds_and_replaces_the_instances_of_the_other(java):
     async def over_http():
         async with asyncio_client(server.api_hosts) as client:
             assert (await client.discover(PATH).start()).instances == (JAVA,)
-            async with client.register(PATH, "j", 1, payload={"from": "http"}):
+            async with client.register(PATH, "j", 1, payload={"@class": "java.util.HashMap", "from": "http"}):
                 await asyncio.to_thread(curator.say, "[billing/j:1 j 1 null {from=http}]", "^done")
 
     with Server() as server, Conversation([*java, "Service", server.hosts]) as curator:
@@ -50,3 +52,21 @@ def test_each_side_finds_and_replaces_the_instances_of_the_other(java):
             wait_until(lambda: found.instances == (JAVA,))
         asyncio.run(over_http())
         curator.say("[]", "^done")
+
+
+@pytest.mark.parametrize("curator", ["2.7.1", "2.13.0", "4.3.0", *(each for each, _ in VARIANTS.values())])
+def test_every_curator_reads_our_entries_with_any_payload_class(parts, tmp_path, curator):
+    libraries = maven_class_path(parts, f"org.apache.curator:curator-x-discovery:{curator}")
+    java = compile_java(parts, libraries, Path(__file__).parent / "classes", tmp_path)
+    entries = []
+    with Server() as server, Registration(server.hosts, PATH, "p", 1) as registration:
+        client = KazooClient(server.hosts)
+        client.start()
+        for payload in (None, {"zone": "ä {port}", "in": {"@class": "Missing"}}, [1], "text", 10**2000, 1.5, True):
+            entries.append(client.get(f"{PATH}/p:1")[0])
+            registration.update(payload=payload)
+        entries.append(client.get(f"{PATH}/p:1")[0])
+        client.stop()
+        client.close()
+    done = subprocess.run([*java, "PayloadClasses"], input=b"\n".join(entries), capture_output=True, timeout=120)
+    assert done.stdout.split() == [b"http://p:1"] * len(entries), done.stderr.decode()
