@@ -86,11 +86,14 @@ GOES_ON = [
     *transaction(guarded.a_commit_tells_the_truth_and_the_next_works),
     *copy(copies.a_copy_goes_on),
     *registration(registrations.an_instance_stays_listed),
+    *registration(registrations.equal_entries_are_one_instance),
     *loop(loops.no_task_is_interrupted),
 ]
 STEPS_COMPLETE = [
     *lock(locks.a_step_completes, step=locks.STEPS),
     *registration(registrations.a_close_completes),
+    *registration(registrations.an_update_completes),
+    *registration(registrations.a_drain_completes),
     *loop(loops.a_close_completes),
 ]
 
@@ -164,6 +167,7 @@ TABLE = {
             *copy(copies.a_change_survives_the_loss_of_each_reply),
             *registration(registrations.a_start_survives_the_loss_of_each_reply),
             *registration(registrations.a_close_survives_the_loss_of_each_reply),
+            *registration(registrations.a_change_survives_the_loss_of_each_reply),
             *loop(loops.a_start_survives_the_loss_of_each_reply),
             *loop(loops.a_close_survives_the_loss_of_each_reply),
         ]),

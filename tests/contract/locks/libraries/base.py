@@ -85,5 +85,8 @@ class Library:
         self.call = InThread(self._release)
         return self.call
 
+    def finish(self, outcome):
+        """Wait for the outcome of a call on a started object, if that is a coroutine."""
+
     def accept_lost_data(self):
         """Do what the manual asks of a program whose server was emptied."""

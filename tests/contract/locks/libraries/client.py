@@ -166,7 +166,10 @@ class Asyncio(PythonLibrary):
                     await self.client.io.sleep(LINGER_POLL_S)
 
     def stop(self, started):
-        self.begin(started.close()).result()
+        self.finish(started.close())
+
+    def finish(self, outcome):
+        self.begin(outcome).result()
 
     def close(self):
         for call in self.calls:

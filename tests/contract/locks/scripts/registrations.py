@@ -1,5 +1,9 @@
 """The registration of a service's instance."""
 
+from contextlib import suppress
+
+from kazoo.exceptions import NoNodeError
+
 from tests.contract.locks.libraries.base import ADDRESS, PORT
 from tests.contract.locks.replies import each_reply
 from tests.contract.locks.world import (
@@ -14,7 +18,8 @@ from tests.contract.locks.world import (
     names,
     refused,
 )
-from tests.support.waiting import WAIT_TIMEOUT_S, wait_until
+from tests.support.waiting import WAIT_TIMEOUT_S, InThread, wait_until
+from znoded.common.instance_format import decode
 
 START_S = WAIT_TIMEOUT_S / 2
 
@@ -48,6 +53,16 @@ class Instance:
             lambda: f"the error names {cause!r}, not {self.started.error!r}",
         )
 
+    def payloads(self):
+        """Return the payload of the instance in a list, which is empty unless it is in service."""
+        with suppress(NoNodeError):
+            stored = decode("", self.case.world.client.retry(self.case.world.client.get, self.znode)[0])
+            return [stored.instance.payload] * stored.is_in_service
+        return []
+
+    def call(self, method, **options):
+        self.library.finish(getattr(self.started, method)(**options))
+
     def check_leaves(self):
         self.library.stop(self.started)
         wait_until(lambda: not self.stat(), "it leaves")
@@ -67,6 +82,51 @@ def a_close_completes(case):
     instance.library.stop(instance.started)
     yield
     wait_until(lambda: not instance.stat(), "it leaves")
+
+
+def an_update_completes(case):
+    instance = Instance(case)
+    yield
+    update = InThread(lambda: instance.call("update", payload="new"))
+    yield
+    update.result()
+    wait_until(lambda: instance.payloads() == ["new"], "it has the new payload")
+    assert instance.check_listed().czxid == instance.first.czxid
+
+
+def a_drain_completes(case):
+    instance = Instance(case)
+    yield
+    drain = InThread(lambda: instance.call("drain"))
+    yield
+    drain.result()
+    wait_until(lambda: not instance.payloads() and instance.started.error is None, "it is drained")
+    assert not instance.started.is_registered
+
+
+def a_change_survives_the_loss_of_each_reply(case):
+    instance = Instance(case)
+    for number, loss in enumerate(each_reply(case)):
+        with loss:
+            instance.call("update", payload=number, metadata={})
+            wait_until(lambda expected=[number]: instance.payloads() == expected, "it has the new payload")
+            instance.call("drain")
+        wait_until(lambda: not instance.payloads(), "it is drained")
+        instance.check_leaves()
+        instance.start()
+        instance.check_listed()
+
+
+def equal_entries_are_one_instance(case):
+    workers = [Instance(case) for _ in range(3)]
+    yield
+    yield
+    while workers:
+        for worker in workers:
+            worker.check_listed()
+        last = workers.pop()
+        last.library.stop(last.started)
+    wait_until(lambda: not last.stat(), "it leaves")
 
 
 def a_start_in_an_outage_returns_and_registers_later(case):
@@ -98,7 +158,8 @@ def a_start_survives_the_loss_of_each_reply(case):
     instance = Instance(case)
     for loss in each_reply(case):
         instance.check_leaves()
-        case.ask("delete", case.path)  # creating it takes further requests
+        with suppress(NoNodeError):  # the server deletes an empty container too
+            case.world.client.retry(case.world.client.delete, case.path)  # creating it takes further requests
         with loss:
             instance.start()
         instance.check_listed()
