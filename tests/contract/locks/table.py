@@ -13,6 +13,7 @@ from tests.contract.locks.libraries.base import (
     COPIES,
     ELECTION,
     GUARDED,
+    LEADER_LOOP,
     LOCK,
     LOCKS,
     LONG_S,
@@ -246,12 +247,11 @@ TABLE = {
 
 NO_LIBRARY = (PlainHttp, LockCommand)
 GAPS = (
-    Gap((Java,), LOOPS, None, "Driver.java has no commands for them yet"),
     Gap((Java,), (READ_LOCK, *COPIES, REGISTRATION), None, "Curator's own recipes serve"),
     Gap((Java,), RECIPES, GRACE, "Curator gives a session up after one timeout"),
     Gap((Java,), RECIPES, RELEASE_AFTER_LOSS, "the session that Curator gave up expires, with the whole delay"),
     Gap((Java,), (ELECTION,), DEADLINES, "FencedLeader campaigns on a thread of its own until it is closed"),
-    Gap((Java,), (ELECTION,), REFUSALS, "FencedLeader logs a failed campaign, and queues again"),
+    Gap((Java,), (ELECTION, LEADER_LOOP), REFUSALS, "FencedLeader logs a failed campaign, and queues again"),
     Gap((Asyncio, Twisted, PlainHttp), RECIPES, CHROOTS, "the HTTP API has no chroot"),
     Gap(NO_LIBRARY, RECIPES[1:], None, "it takes part only as the holder of an exclusive lock"),
     Gap(NO_LIBRARY, (LOCK,), CALLS, "it has no calls and callbacks; tests/api and tests/cli/lock check its errors"),

@@ -1,4 +1,5 @@
 import static java.util.concurrent.TimeUnit.SECONDS;
+import static java.util.stream.Collectors.joining;
 
 import java.io.Closeable;
 import java.util.List;
@@ -15,15 +16,37 @@ import java.util.concurrent.ExecutorService;
 import java.util.concurrent.Executors;
 import java.util.concurrent.Future;
 import java.util.concurrent.TimeoutException;
+import java.util.concurrent.atomic.AtomicInteger;
+import java.util.function.Supplier;
 import org.apache.curator.framework.CuratorFramework;
 import org.apache.curator.framework.CuratorFrameworkFactory;
 import org.apache.curator.retry.RetryForever;
 import znoded.FencedLeader;
 import znoded.FencedMutex;
 import znoded.Lease;
+import znoded.Shards;
 
 /** Runs each line `CALL CLIENT VERB WORD...` on a thread, and prints `CALL ok RESULT` or `CALL error CAUSES`. */
 final class Driver {
+    /** One call of a loop's task. */
+    private static final class Task {
+        final int shard;
+        final Lease lease;
+        final long token;
+        volatile String phase = "runs";
+
+        Task(int shard, Lease lease) throws Exception {
+            this.shard = shard;
+            this.lease = lease;
+            this.token = lease.token();
+        }
+
+        @Override
+        public String toString() {
+            return shard + "," + token + "," + phase + "," + lease.standing();
+        }
+    }
+
     /** A mutex belongs to the thread that acquired it. */
     private final ExecutorService owner = Executors.newSingleThreadExecutor();
     private final List<String> heard = new CopyOnWriteArrayList<>();
@@ -39,6 +62,11 @@ final class Driver {
     private volatile CompletableFuture<Long> elected;
     /** Lets the leader's task return. Until then it is at work, also after an interrupt. */
     private volatile CompletableFuture<Void> finished = new CompletableFuture<>();
+    private volatile AutoCloseable worker = () -> { };
+    private volatile Supplier<Optional<Exception>> error;
+    private volatile List<Task> tasks;
+    /** A task that was interrupted ends when this is complete. */
+    private volatile CompletableFuture<Void> lingering = CompletableFuture.completedFuture(null);
 
     public static void main(String[] arguments) {
         Map<String, Driver> drivers = new ConcurrentHashMap<>();
@@ -119,7 +147,24 @@ final class Driver {
                 break;
             case "observed":
                 return String.join(" ", observed);
+            case "serve":
+                serve(Boolean.parseBoolean(words[3]), Integer.parseInt(words[4]), Integer.parseInt(words[5]));
+                break;
+            case "tasks":
+                return tasks.stream().map(Task::toString).collect(joining(" "));
+            case "linger":
+                lingering = new CompletableFuture<>();
+                break;
+            case "end":
+                lingering.complete(null);
+                break;
+            case "error":
+                return error.get().map(Exception::toString).orElse("");
+            case "leave":
+                worker.close();
+                break;
             case "close":
+                worker.close();
                 closed.countDown();
                 client.close();
                 owner.shutdownNow();
@@ -181,6 +226,42 @@ final class Driver {
         } catch (InterruptedException stop) {
             heard.add(Lease.Standing.LOST.name());
             term.join();
+        }
+    }
+
+    private void serve(boolean hasShards, int shardCount, int failures) throws Exception {
+        List<Task> calls = new CopyOnWriteArrayList<>();
+        AtomicInteger failuresLeft = new AtomicInteger(failures);
+        Shards.NumberedTask task = (shard, own) -> {
+            Task call = new Task(shard, own);
+            calls.add(call);
+            work(call, failuresLeft.getAndDecrement() > 0);
+        };
+        tasks = calls;
+        if (hasShards) {
+            Shards shards = new Shards(client, path, shardCount, identifier, task);
+            worker = shards;
+            error = shards::error;
+            shards.start();
+        } else {
+            FencedLeader leader = new FencedLeader(client, path, identifier, own -> task.run(0, own));
+            worker = leader;
+            error = leader::error;
+            leader.start();
+        }
+    }
+
+    private void work(Task call, boolean fails) {
+        try {
+            if (fails) {
+                throw new IllegalStateException("the task fails");
+            }
+            new CountDownLatch(1).await();
+        } catch (InterruptedException stop) {
+            call.phase = "stops";
+            lingering.join();
+        } finally {
+            call.phase = "ended";
         }
     }
 

@@ -6,7 +6,7 @@ from concurrent.futures import Future
 from itertools import count
 from pathlib import Path
 
-from tests.contract.locks.libraries.base import ELECTION, IDENTIFIER, Library, Lost
+from tests.contract.locks.libraries.base import ELECTION, IDENTIFIER, SHARDS, Library, Lost, Task
 from tests.support.waiting import WAIT_TIMEOUT_S, InThread
 from tests.systems.interop.java_programs import MODULE_SOURCES, compile_files, curator_class_path
 from znoded.common.tenure import Standing
@@ -102,6 +102,24 @@ class Java(Library):
     @property
     def observed(self):
         return [_pair(each) for each in self._ask("observed").split()]
+
+    def serve(self, _timeout_s, shard_count, failures):
+        """A start of Java's has no timeout to choose."""
+        self._ask("serve", self.recipe == SHARDS, shard_count, failures)
+
+    def tasks(self):
+        calls = (each.split(",") for each in self._ask("tasks").split())
+        return [Task(int(shard), int(token), phase, Standing[standing]) for shard, token, phase, standing in calls]
+
+    def linger(self, lingers):
+        self._ask("linger" if lingers else "end")
+
+    def error(self):
+        text = self._ask("error")
+        return JavaError(text) if text else None
+
+    def leave(self):
+        self._ask("leave")
 
     def close(self):
         self._ask("close")
