@@ -7,6 +7,7 @@ import pytest
 
 from tests.layout import ROOT
 from znoded import __version__
+from znoded.common.instance_format import Instance, encode
 from znoded.common.lock_queue import LockQueue, parse
 from znoded.common.shard_set import owners
 from znoded.common.tenure import Tenure
@@ -57,3 +58,9 @@ def test_python_assigns_shards_as_java_does(words):
     workers = words[: words.index("|")]
     expected = {shard: workers[int(index)] for shard, index in (word.split("=") for word in words[len(workers) + 1 :])}
     assert owners(reversed(expected), reversed(workers)) == expected
+
+
+@pytest.mark.parametrize("words", vectors("shard-workers.txt"))
+def test_python_registers_a_worker_as_java_does(words):
+    data = encode("workers", Instance("1f", words[0], None), 7, has_metadata=False, origin=None, is_drained=False)
+    assert data.decode() == " ".join(words[1:])

@@ -107,7 +107,7 @@ final class Inheritance {
     }
 
     /** Creates a znode unless it exists. Throws NoNodeException if its parent is missing. */
-    void create(String path, byte[] data, CreateMode mode, Use use) throws Exception {
+    private void create(String path, byte[] data, CreateMode mode, Use use) throws Exception {
         List<ACL> acl = of(path, use);
         try {
             waiter.await(session.create(path, data, acl, mode));
@@ -124,12 +124,13 @@ final class Inheritance {
         return isUnknown ? new AclUnknownException(path) : failure;
     }
 
-    private static String parentOf(String path) {
-        return ZKPaths.getPathAndNode(path).getPath();
+    /** Returns whether an ACL asks znoded to choose one. */
+    static boolean isRequest(List<ACL> acl) {
+        return Arrays.stream(Use.values()).anyMatch(use -> use.request == acl);
     }
 
-    private static boolean isRequest(List<ACL> acl) {
-        return Arrays.stream(Use.values()).anyMatch(use -> use.request == acl);
+    private static String parentOf(String path) {
+        return ZKPaths.getPathAndNode(path).getPath();
     }
 
     private static boolean canPassOn(List<ACL> acl, Use use) {

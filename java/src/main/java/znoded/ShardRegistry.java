@@ -84,16 +84,24 @@ final class ShardRegistry {
         }
     }
 
-    /** Returns the JSON of Curator's ServiceInstance, as znoded/common/instances.py writes it. */
+    /** Returns the JSON of Curator's ServiceInstance, as znoded/common/instance_format.py writes it. */
     static String instance(String id, String address, long nowMs) {
         StringBuilder escaped = new StringBuilder();
         for (char each : address.toCharArray()) {
-            boolean isPlain = each >= ' ' && each <= '~' && each != '"' && each != '\\';
+            boolean isPlain = each >= ' ' && each <= '~';
+            escaped.append(each == '"' || each == '\\' ? "\\" : "");
             escaped.append(isPlain ? String.valueOf(each) : String.format("\\u%04x", (int) each));
         }
-        return "{\"name\": \"workers\", \"id\": \"" + id + "\", \"address\": \"" + escaped + "\", \"port\": null,"
+        StringBuilder uriHost = new StringBuilder();
+        for (byte each : address.getBytes(UTF_8)) {
+            boolean isPlain = each > 0 && (Character.isLetterOrDigit(each) || "_.-~".indexOf(each) >= 0);
+            uriHost.append(isPlain ? String.valueOf((char) each) : String.format("%%%02X", each));
+        }
+        return "{\"name\": \"workers\", \"id\": \"" + id + "\", \"address\": \"" + escaped + "\", \"port\": -1,"
                 + " \"sslPort\": null, \"payload\": null, \"registrationTimeUTC\": " + nowMs + ","
-                + " \"serviceType\": \"DYNAMIC\", \"uriSpec\": null}";
+                + " \"serviceType\": \"DYNAMIC\", \"uriSpec\": {\"parts\": ["
+                + "{\"value\": \"scheme\", \"variable\": true},"
+                + " {\"value\": \"://" + uriHost + "\", \"variable\": false}]}}";
     }
 
     private interface Step<T> {
@@ -139,13 +147,18 @@ final class ShardRegistry {
     /** Replaces the znode of an earlier session in one transaction, so that the other workers move no shard. */
     private void register(Session session, Call call, boolean exists) throws Exception {
         Inheritance inheritance = new Inheritance(client, session, call);
-        if (call.await(session.stat(workersPath, null)) == null) {
-            // An ACL of its own would be lost with a container.
-            CreateMode mode = inheritance.provided(workersPath) == null ? CreateMode.CONTAINER : CreateMode.PERSISTENT;
-            inheritance.create(workersPath, new byte[0], mode, Use.PARENT_OF_EPHEMERALS);
-        }
-        List<ACL> acl = inheritance.of(ownPath, Use.EPHEMERAL);
         List<Op> operations = new ArrayList<>();
+        List<ACL> acl = inheritance.provided(ownPath);
+        if (call.await(session.stat(workersPath, null)) == null) {
+            // A container would lose an ACL of its own, and is never removed unless it has had a child.
+            List<ACL> parent = inheritance.of(workersPath, Use.PARENT_OF_EPHEMERALS);
+            boolean isParents = inheritance.provided(workersPath) == null && !Inheritance.isRequest(parent);
+            CreateMode mode = isParents ? CreateMode.CONTAINER : CreateMode.PERSISTENT;
+            operations.add(Op.create(workersPath, new byte[0], parent, mode));
+            acl = acl != null ? acl : Inheritance.below(parent, Use.EPHEMERAL);
+        } else if (acl == null) {
+            acl = inheritance.below(workersPath, Use.EPHEMERAL);
+        }
         if (exists) {
             operations.add(Op.delete(ownPath, -1));
         }

@@ -47,13 +47,6 @@ class ShardSetTest {
         assertEquals(2, set.shareOf(String.format("%032x", 1), singletonList(String.format("%032x", 2))).size());
     }
 
-    @Test
-    void aRegistrationEscapesItsHost() {
-        assertEquals("{\"name\": \"workers\", \"id\": \"1f\", \"address\": \"a\\u0022\\u005c\\u000a\\u00fc\","
-                + " \"port\": null, \"sslPort\": null, \"payload\": null, \"registrationTimeUTC\": 7,"
-                + " \"serviceType\": \"DYNAMIC\", \"uriSpec\": null}", ShardRegistry.instance("1f", "a\"\\\nü", 7));
-    }
-
     private String refusalOf(String stored) {
         return assertThrows(Shards.MismatchException.class, () -> set.needsWrite("/jobs", stored.getBytes(UTF_8)))
                 .getMessage();

@@ -57,6 +57,14 @@ class VectorsTest {
         }
     }
 
+    @Test
+    void theRegistrationOfAWorker() throws Exception {
+        for (List<String> words : vectors("shard-workers.txt")) {
+            String expected = String.join(" ", words.subList(1, words.size()));
+            assertEquals(expected, ShardRegistry.instance("1f", words.get(0), 7));
+        }
+    }
+
     private static List<List<String>> vectors(String name) throws Exception {
         List<List<String>> cases = Files.readAllLines(Paths.get(VectorsTest.class.getResource("/" + name).toURI()))
                 .stream().filter(line -> !line.isEmpty() && !line.startsWith("#"))
