@@ -21,6 +21,7 @@ import org.apache.zookeeper.server.auth.DigestAuthenticationProvider;
 import org.junit.jupiter.api.Test;
 import znoded.FencedLeader;
 import znoded.FencedMutex;
+import znoded.Shards;
 
 /** Who can use a lock's znodes, in the cases where ZooKeeper and znoded agree. */
 abstract class InheritanceCases extends LocalServer {
@@ -85,6 +86,25 @@ abstract class InheritanceCases extends LocalServer {
         mutex.lease().guarded().create("/app/a", new byte[0]).create("/app/a/b", new byte[0]).commit();
         assertAccess("", connect(""), tree(login("owner"), "/app"), 3);
         assertAccess("rw", login("owner"), tree(login("owner"), "/app"), 3);
+    }
+
+    @Test
+    void theZnodesOfShardsInherit() throws Exception {
+        protect("/app", entry("owner", Perms.ALL));
+        assertOnlyItsWorkerUsesShards(login("owner"));
+    }
+
+    void assertOnlyItsWorkerUsesShards(CuratorFramework client) throws Exception {
+        CountDownLatch serves = new CountDownLatch(1);
+        try (Shards worker = new Shards(client, "/app/jobs", 1, "host", (shard, lease) -> {
+            serves.countDown();
+            Thread.sleep(Long.MAX_VALUE);
+        })) {
+            worker.start();
+            serves.await();
+            assertAccess("", connect(""), tree(client, "/app"), 9);
+            assertAccess("rw", client, tree(client, "/app/jobs/workers"), 2);
+        }
     }
 
     static CuratorFrameworkFactory.Builder as(String user) {

@@ -51,6 +51,12 @@ class InheritanceOnZnodedTest extends InheritanceCases {
     }
 
     @Test
+    void aWorkerWhoCannotSeeTheHashesPassesThemOn() throws Exception {
+        protect("/app", entry("one", NO_ADMIN), entry("two", NO_ADMIN));
+        assertOnlyItsWorkerUsesShards(login("two"));
+    }
+
+    @Test
     void belowAParentThatOnlyLetsCreateAContenderNeedsALogin() throws Exception {
         protect("/app", ANYONE_CREATES);
         CuratorFramework stranger = connect("");
