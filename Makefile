@@ -192,7 +192,9 @@ replay: $(VENV)/installed-test newest-python ## check that LOGS=200 generated lo
 fencing: $(VENV)/installed-test ## test fencing tokens and locks under pauses, kills and partitions: SEEDS=1000 simulated runs, ROUNDS=100 real rounds
 	$(BIN)/python -m tests.methods.simulation.locks $(FIRST_SEED) $(SEEDS)
 	$(BIN)/python -m tests.client.lock_simulation $(FIRST_SEED) $(SEEDS)
+	$(BIN)/python -m tests.client.loop_simulation $(FIRST_SEED) $(SEEDS)
 	$(BIN)/python -m tests.recipes.simulated $(FIRST_SEED) $(SEEDS)
+	$(BIN)/python -m tests.recipes.simulated.loop_contention $(FIRST_SEED) $(SEEDS)
 	$(BIN)/python -m tests.fencing --seed $(FIRST_SEED) --rounds $(ROUNDS)
 
 mutants: $(VENV)/installed-interop $(VENV)/installed-lint ## mutation testing: remove each safety check from a copy of the source; a test must fail

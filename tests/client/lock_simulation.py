@@ -107,12 +107,17 @@ class Holder:
 class Application:
     """A process whose workers share a client and a session, and take one lock after another."""
 
+    #: How many of its lock waits may last for ever. Without multiplexing, each needs a connection of its own.
+    standbys = 0
+
     def __init__(self, world, number):
         self.world, self.rng = world, world.rng
         loop = self.rng.choices(LOOPS, (3, 3, 1))[0]
         self.name, self.process = f"{loop}-{number}", Process(world, loop)
         world.processes.append(self.process)
+        world.owners[self.process] = self
         options = {"patience_s": self.rng.choice((1, 30)), "max_plain_waits": self.rng.choice((1, 180))}
+        options["max_plain_waits"] += self.standbys
         self.client = world.new_client(self.rng.sample("abc", self.rng.randint(1, 3)), self.process, **options)
         self.io = self.client.io
         self.session, self.turns, self.leader = None, {}, None
@@ -230,12 +235,19 @@ class Application:
 class LockSimulation(World):
     """One run. `trace` is what happened in it."""
 
+    command, application_class = "tests.client.lock_simulation", Application
+    max_requests = MAX_REQUESTS
+
     def __init__(self, seed, show=False):
         super().__init__()
         random.seed(seed)  # for the client's jitter
         self.rng, self.show = random.Random(seed), show
         self.has_faults, self.fault_rate = True, self.rng.choice((0.03, 0.08, 0.15))
         self.locks = self.rng.sample(list(DELAYS_S), self.rng.randint(1, 3))
+        #: The locks whose contenders are deleted, and the keys that an ACL closes.
+        self.targets, self.closable = [*self.locks], [*self.locks]
+        #: The application of each process, and the lock-delay of each lock.
+        self.owners, self.delays_s = {}, {}
         self.trace, self.holders, self.grants, self.leaders = [], [], [], {}
         #: When an operator deleted a key; and the sessions that their application closed.
         self.deleted_s, self.closed = {}, set()
@@ -249,18 +261,22 @@ class LockSimulation(World):
         self.sent_s = defaultdict(lambda: defaultdict(deque))
         for lock, delay_s in DELAYS_S.items():
             self.server.put(f"/data{lock}", b"0")
-            if delay_s:
-                self.server.put(f"/zookeeper/lock_delay{lock}", b"%d" % (1000 * delay_s))
+            self.set_delay(lock, delay_s)
         self.writes = self.server.dial()
         self.writes.send("watch?prefix=/data&with_text=true")
         self.answer("*", self.meddle)
         self.answer("multiplex", refusal("no_such_page", 404), self.rng.choice(("", "", "a", "abc")))
 
+    def set_delay(self, lock, delay_s):
+        self.delays_s[lock] = delay_s
+        if delay_s:
+            self.server.put(f"/zookeeper/lock_delay{lock}", b"%d" % (1000 * delay_s))
+
     def simulate(self):
         self.exits.enter_context(patch("secrets.token_hex", lambda size: self.rng.randbytes(size).hex()))
         own_sessions = set(self.tree.sessions)
-        self.applications = [Application(self, number) for number in range(3)]
-        faults = (self.pause, self.cancel, self.close, self.partition, self.outage, self.crash, self.delete_contender)
+        self.applications = [self.application_class(self, number) for number in range(3)]
+        faults = self.larger_faults()
         faults = self.rng.sample(faults, self.rng.randint(2, len(faults)))
         refusals = (self.delete_parents, self.deny, self.fill_quota, self.read_only, self.stick)
         refusal_rate = self.rng.choice((0, 0.2, 0.5))
@@ -312,7 +328,7 @@ class LockSimulation(World):
         rng, wire = self.rng, request.wire
         if self.show:
             print(f"{self.now_s:8.3f}    {wire.member.name} gets {request.path} {request.fields}")
-        self.count(wire.process, MAX_REQUESTS)
+        self.count(wire.process, self.max_requests)
         if request.path != "session/create":
             limit = MAX_KEEP_ALIVES if "keepalive" in request.path else MAX_REPEATS
             self.count(wire.process, limit, request.path, str([request.fields.get(each) for each in SUBJECTS]))
@@ -334,7 +350,7 @@ class LockSimulation(World):
             "repeated request": partial(self.after, time_s, partial(self.repeat, request)),
             "reset": lambda: (wire.up.delay(time_s), wire.end(ConnectionResetError)),
             "slow commit": partial(self.commits.delay, time_s / 4),
-            "cancel in flight": partial(self.cancel, next(a for a in self.applications if a.process is wire.process)),
+            "cancel in flight": partial(self.cancel, self.owners[wire.process]),
             "refusal": lambda: None,
         }
         fault = rng.choice(list(faults))
@@ -362,6 +378,9 @@ class LockSimulation(World):
 
     # ---- larger faults
 
+    def larger_faults(self):
+        return [self.pause, self.cancel, self.close, self.partition, self.outage, self.crash, self.delete_contender]
+
     def pause(self, application, time_s):
         application.process.pause(time_s)
 
@@ -380,7 +399,7 @@ class LockSimulation(World):
                 getattr(wire, direction).delay(time_s)
 
     async def connect(self, process, host, port, tls):
-        self.count(process, MAX_REQUESTS)
+        self.count(process, self.max_requests)
         await process.io.sleep(max(self.cut_off_until_s.get(process, 0) - self.now_s, 0))
         return await super().connect(process, host, port, tls)
 
@@ -399,7 +418,7 @@ class LockSimulation(World):
 
     def delete_contender(self, _application, _time_s):
         self.server.settle()
-        if queue := [key for key in self.queue(self.rng.choice(self.locks)) if "/kept-" not in key]:
+        if queue := [key for key in self.queue(self.rng.choice(self.targets)) if "/kept-" not in key]:
             key = self.rng.choice(queue[:2])
             self.deleted_s[key] = self.now_s
             self.delete(key)
@@ -414,21 +433,25 @@ class LockSimulation(World):
 
     def delete_parents(self, _application, time_s):
         """Delete a lock with its contenders and its parents, again and again. A lock-delay is left to pass."""
-        lock, every_s = self.rng.choice(self.locks), self.rng.choice((0.02, 0.5))
+        lock, every_s = self.rng.choice(self.targets), self.rng.choice((0.02, 0.5))
 
         def delete():
             self.server.settle()
-            queue = self.queue(lock)
-            if lock.encode() in self.tree.nodes and not any("/kept-" in key for key in queue):
-                self.deleted_s |= dict.fromkeys(queue, self.now_s)
-                self.delete(*queue, *(lock.rsplit("/", levels)[0] for levels in range(lock.count("/"))))
+            keys = self.subtree_of(lock)
+            if lock.encode() in self.tree.nodes and not any("/kept-" in key for key in keys):
+                self.deleted_s |= dict.fromkeys(keys, self.now_s)
+                self.delete(*keys)
 
         for number in range(int(time_s / every_s)):
             self.after(number * every_s, delete)
 
+    def subtree_of(self, lock):
+        """Return the keys that are deleted with a lock, children first."""
+        return [*self.queue(lock), *(lock.rsplit("/", levels)[0] for levels in range(lock.count("/")))]
+
     def deny(self, _application, time_s):
         """Take the right to create contenders, to delete them or to see them, or several of those."""
-        lock = self.rng.choice(self.locks)
+        lock = self.rng.choice(self.closable)
         self.set_acl(lock, self.rng.choice((Perm.READ | Perm.CREATE, Perm.READ | Perm.DELETE, Perm.READ, 0)))
         self.after(time_s, partial(self.set_acl, lock, Perm.ALL))
 
@@ -482,7 +505,7 @@ class LockSimulation(World):
             session = earlier.held.session
             if earlier in self.holders and earlier.held.key not in self.deleted_s and session not in self.closed:
                 self.note("taken from a holder at work", earlier)
-                free_s = session.lost_at_s - UPTIME_S + DELAYS_S[held.lock] - RESOLUTION_S
+                free_s = session.lost_at_s - UPTIME_S + self.delays_s[held.lock] - RESOLUTION_S
                 self.require(self.now_s >= free_s, f"{holder} follows {earlier} before the timeout and the lock-delay")
         self.grants.append(holder)
 
@@ -547,32 +570,36 @@ class LockSimulation(World):
             self.trace += [(self.now_s, "guarded write", token) for token in tokens]
 
     def contenders(self):
-        return [key for lock in self.locks for key in self.queue(lock)]
+        return [key for lock in self.targets for key in self.queue(lock)]
 
-    def expect_none(self, what, find):
-        if not self.run(RECOVERY_S, lambda: not find()):
+    def expect_none(self, what, find, within_s=RECOVERY_S):
+        if not self.run(within_s, lambda: not find()):
             raise Violation(f"{what} are left after the faults: {find()}; the queues have {self.contenders()}")
 
 
-def run(seed, show=False):
+def run(seed, show=False, kind=LockSimulation):
     """The trace of one run. Any exception names the seed."""
     try:
-        with LockSimulation(seed, show) as simulation:
+        with kind(seed, show) as simulation:
             simulation.simulate()
             return list(simulation.trace)
     except Exception as error:
-        error.add_note(f"to see it: python -m tests.client.lock_simulation {seed}")
+        error.add_note(f"to see it: python -m {kind.command} {seed}")
         raise
 
 
-def run_seeds(first, how_many):
+def run_seeds(first, how_many, kind=LockSimulation):
     """How often each event happened in these runs."""
-    return Counter(event for seed in range(first, first + how_many) for _, event, *_ in run(seed))
+    return Counter(event for seed in range(first, first + how_many) for _, event, *_ in run(seed, kind=kind))
+
+
+def main(kind):
+    logging.getLogger("znoded.client").setLevel(logging.ERROR)
+    if len(sys.argv) > 2:
+        print(f"{sys.argv[2]} seeds from {sys.argv[1]}: {dict(run_seeds(int(sys.argv[1]), int(sys.argv[2]), kind))}")
+    else:
+        run(int(sys.argv[1]), show=True, kind=kind)
 
 
 if __name__ == "__main__":
-    logging.getLogger("znoded.client").setLevel(logging.ERROR)
-    if len(sys.argv) > 2:
-        print(f"{sys.argv[2]} seeds from {sys.argv[1]}: {dict(run_seeds(int(sys.argv[1]), int(sys.argv[2])))}")
-    else:
-        run(int(sys.argv[1]), show=True)
+    main(LockSimulation)

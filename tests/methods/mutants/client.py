@@ -27,8 +27,10 @@ MUTANTS = [
     ),
     Mutant("close-hides-a-loss-from-on-lost", "sessions.py", "if not was_lost:", "if True:"),
     Mutant("lost-session-skips-the-lock-delay", "sessions.py", "if any(delays_ms):", "if False:"),
+    Mutant("lock-is-released-before-its-task-ends", "candidate.py", "not await wait_for(io, done, STOP_S)", "False"),
+    Mutant("task-is-not-cancelled-at-a-loss", "candidate.py", "self._io.spawn(_set_at_end(held, interrupt))", "pass"),
     Mutant("interrupted-txn-is-sent-twice", "client.py", "if not is_repeatable:", "if False:"),
     Mutant("client-retries-never-back-off", "retries.py", "self._backoff.next()", "FIRST_PAUSE_S"),
 ]
 TESTS = ["tests/client/test_client.py", "tests/client/test_standing.py", "tests/client/test_failing_members.py"]
-TESTS += ["tests/client/test_retry_rates.py"]
+TESTS += ["tests/client/test_retry_rates.py", "tests/client/test_leading.py"]

@@ -31,6 +31,13 @@ MUTANTS = [
         "if self._ends_s is None and retry.failures >= MAX_FAILURES:",
         "if False:",
     ),
+    Mutant(
+        "lease-is-released-before-its-task-ends",
+        "candidate.py",
+        "if stop := self._stop_task:\n",
+        "if stop := self._stop_task:\n            self.lease and self.lease.release()\n",
+    ),
+    Mutant("thread-is-not-told-of-a-loss", "candidate.py", "lease._at_end(lambda: self._tell(stop))", "pass"),
     Mutant("guarded-write-ignores-the-lock", "guarded.py", "check(node, HELD_VERSION)", 'check("/", -1)'),
     Mutant("failed-guarded-block-commits", "guarded.py", "if failed is None:", "if True:"),
     Mutant(
@@ -43,6 +50,7 @@ MUTANTS = [
 TESTS = [
     "tests/recipes/simulated/test_acquire.py",
     "tests/recipes/simulated/test_guarded.py",
+    "tests/recipes/simulated/test_leading.py",
     "tests/recipes/simulated/test_release.py",
     "tests/recipes/simulated/test_retries.py",
     "tests/recipes/simulated/test_standing.py",

@@ -6,6 +6,7 @@ No program may retry in a tight loop: see pace.py.
 """
 
 import math
+import sys
 from collections import Counter
 from contextlib import suppress
 from functools import partial
@@ -48,40 +49,57 @@ CLEANUP_S = 30.0
 class Contention:
     """One run. Equal seeds give equal runs."""
 
+    command = "tests.recipes.simulated"
+
     def __init__(self, testbed):
         self.testbed, self.world, self.chance = testbed, testbed.world, testbed.world.chance
         self.counts = Counter()
         self.plain, self.guarded = PlainNumber(), GuardedNumber()
-        self.is_calm = False
+        #: Before and after the faults.
+        self.is_calm = True
         self._operator = testbed.app.connect(timeout=30)
         self._operator.create(TOKENS)
         self._operator.create(CHROOTS[-1], makepath=True)
-        delay_ms = self.chance.choice((0, 0, 700, 3000))
-        if delay_ms:
-            self._operator.create(f"/zookeeper/lock_delay{LOCK}", b"%d" % delay_ms, makepath=True)
         self.obstacles = Obstacles(testbed, self._operator, LOCK)
-        self.witness = Witness(testbed, delay_ms / 1000, self.obstacles)
+        self.witness = Witness(testbed, self.set_delay(LOCK), self.obstacles)
         #: When the lock's parents were last known to be missing.
         self.missing_s = -math.inf
         self._deleting = set()
         self._frame_fault_odds = self.chance.choice((0.0, 0.01, 0.04))
-        self._programs = [testbed.program(f"program {number}") for number in range(PROGRAMS)]
-        self.paces = {each: Pace(each) for each in self._programs}
-        self._workers = []
-        for program in self._programs:
-            program.latency_s = self.chance.choice((0.001, 0.001, 0.02))
-            program.repeats_events = self.world.odds(0.3)
-            hosts = self.chance.choice(("a", "a,b,c")) + self.chance.choice(CHROOTS)
-            timeout_s, read_only = self.chance.choice((2, 4)), self.world.odds(0.5)
-            client = program.connect(hosts, timeout_s, randomize_hosts=True, read_only=read_only)
+        self._programs, self._workers, self.paces = [], [], {}
+        #: Each program's client, with its hosts.
+        self.clients = {}
+        for number in range(PROGRAMS):
+            program = self.add_program(f"program {number}")
+            client, hosts = self.clients[program] = self.new_client(program)
+            client.start()
             self._workers += [Worker(self, program, client, hosts) for _ in range(self.chance.choice((1, 2)))]
+
+    def set_delay(self, lock):
+        """Give a lock a random lock-delay, and return that in seconds."""
+        delay_ms = self.chance.choice((0, 0, 700, 3000))
+        if delay_ms:
+            self._operator.create(f"/zookeeper/lock_delay{lock}", b"%d" % delay_ms, makepath=True)
+        return delay_ms / 1000
+
+    def add_program(self, name):
+        self._programs.append(program := self.testbed.program(name))
+        self.paces[program] = Pace(program)
+        program.latency_s = self.chance.choice((0.001, 0.001, 0.02))
+        program.repeats_events = self.world.odds(0.3)
+        program.on_request, program.on_reply = partial(self._on_request, program), self._disturb_frame
+        return program
+
+    def new_client(self, program):
+        """Return a client that is not started, and its hosts."""
+        hosts = self.chance.choice(("a", "a,b,c")) + self.chance.choice(CHROOTS)
+        timeout_s, read_only = self.chance.choice((2, 4)), self.world.odds(0.5)
+        return program.new_client(hosts, timeout_s, randomize_hosts=True, read_only=read_only), hosts
 
     def run(self):
         testbed = self.testbed
         testbed.scheduler.preemption = self.chance.choice((0.0, 0.02, 0.1))
-        testbed.server.on_commit = self._committed
-        for program in self._programs:
-            program.on_request, program.on_reply = partial(self._on_request, program), self._disturb_frame
+        testbed.server.on_commit, self.is_calm = self._committed, False
         threads = [Thread(testbed.scheduler, each.program, each.run, each.program.fail) for each in self._workers]
         ends_s, interval_s = testbed.now_s + FAULTS_S, self.chance.choice((0.7, 2.0))
         obstacle_odds = self.chance.choice((0.0, 0.2, 0.5))
@@ -103,7 +121,7 @@ class Contention:
     def _check_end(self):
         server, programs = self.testbed.server, self._programs
         self._await("no znode is left", lambda: not server.children(LOCK))
-        self._await("no session is left", lambda: len(server.tree.sessions) == PROGRAMS + 1)
+        self._await("no session is left", lambda: len(server.tree.sessions) == len(programs) + 1)
         self._await("no thread is left", lambda: all(len(each.threads) == KAZOO_THREADS for each in programs))
         self._await("no socket is left", lambda: all(len(each.open_sockets) == 2 for each in programs))
         self.guarded.check()
@@ -146,7 +164,7 @@ class Contention:
         hosts, lasts_s = chance.choice(("abc", "abc", "a", "bc")), chance.uniform(0.05, chance.choice((1, 7)))
         self.world.note(f"{kind}: {program.name}, hosts {hosts}, {lasts_s:.3f} s")
         if kind == "delete":
-            self._delete()
+            self._delete(LOCK)
             if self.world.odds(0.3):
                 self._delete_parents()
         elif kind == "disconnect":
@@ -164,9 +182,9 @@ class Contention:
                 program.stall(hosts, accepts=kind == "stall")
             self.world.at(lasts_s, "mend", partial(program.mend, hosts))
 
-    def _delete(self):
+    def _delete(self, lock):
         """Delete one znode of a contender, or all of them."""
-        paths = [each for each in self.testbed.children(LOCK) if "/kept-" not in each]
+        paths = [each for each in self.testbed.children(lock) if "/kept-" not in each]
         if not paths or self.testbed.server.is_paused or not self._operator.connected:
             return
         chosen = self.chance.choice(paths[:3] if self.world.odds(0.5) else paths)
@@ -183,13 +201,21 @@ class Contention:
 
     def _delete_parents(self):
         """Delete the whole queue, the lock's znode and up to all of its parents, which are others' chroots."""
-        paths = self.testbed.children(LOCK)
-        if any("/kept-" in each for each in paths) or self.testbed.server.is_paused or not self._operator.connected:
+        if self._can_delete(paths := self.testbed.children(LOCK)):
+            self._delete_at_once([*paths, *(LOCK, "/locks/team", "/locks")[: self.chance.randint(1, 3)]])
+
+    def _can_delete(self, paths):
+        """A lock-delay is left to pass."""
+        is_delayed = any("/kept-" in each for each in paths)
+        return not is_delayed and not self.testbed.server.is_paused and self._operator.connected
+
+    def _delete_at_once(self, paths):
+        if not self._can_delete(paths):
             return
-        self.world.note("the operator deletes the lock")
+        self.world.note(f"the operator deletes {paths}")
         added, transaction = set(paths) - self._deleting, self._operator.transaction()
         self._deleting |= added
-        for path in [*paths, *(LOCK, "/locks/team", "/locks")[: self.chance.randint(1, 3)]]:
+        for path in paths:
             transaction.delete(path)
         with suppress(*UNANSWERED):
             if all(each is True for each in transaction.commit()):
@@ -343,17 +369,25 @@ class Worker:
         guarded.write(token, guarded_value)
 
 
-def run(seed, show=False):
+def run(seed, show=False, kind=Contention):
     """Return the finished run. Raises Violation with the seed."""
     try:
         with simulated(seed, show, tick_ms=1000) as testbed:
-            contention = Contention(testbed)
+            contention = kind(testbed)
             contention.run()
     except (Exception, Hang) as error:
-        raise Violation(f"{error}\nseed {seed}, to see it: python -m tests.recipes.simulated {seed}") from error
+        raise Violation(f"{error}\nseed {seed}, to see it: python -m {kind.command} {seed}") from error
     return contention
 
 
-def run_seeds(seeds):
+def run_seeds(seeds, kind=Contention):
     """Return the sum of their counts."""
-    return sum((run(seed).counts for seed in seeds), Counter())
+    return sum((run(seed, kind=kind).counts for seed in seeds), Counter())
+
+
+def main(kind):
+    first = int(sys.argv[1])
+    if len(sys.argv) > 2:
+        print(f"{sys.argv[2]} seeds from {first}: {dict(run_seeds(range(first, first + int(sys.argv[2])), kind))}")
+    else:
+        print(dict(run(first, show=True, kind=kind).counts))

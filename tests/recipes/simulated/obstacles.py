@@ -21,10 +21,11 @@ UNANSWERED = (ConnectionLoss, SessionExpiredError, SessionMovedError)
 
 
 class Obstacles:
-    """Puts one obstacle at a time in the way of the lock at `path`."""
+    """Puts one obstacle at a time in the way of the lock at one of its `paths`."""
 
     def __init__(self, testbed, operator, path):
         self._testbed, self._operator, self._path = testbed, operator, path
+        self.paths = [path]
         self._chance, self._server = testbed.world.chance, testbed.server
         self._thread = None
         self._is_reaping = False
@@ -58,6 +59,8 @@ class Obstacles:
             self._ended_s[error] = self._testbed.now_s
 
         if self.is_clear:
+            if len(self.paths) > 1:
+                self._path = self._chance.choice(self.paths)
             self._thread = Thread(self._testbed.scheduler, self._testbed.app, run, self._testbed.app.fail)
 
     def on_commit(self):

@@ -14,6 +14,7 @@ class Pace:
     def __init__(self, program):
         self._program, self._world = program, program.world
         self._sent = deque()
+        self.limit = MAX_REQUESTS
 
     def note_progress(self):
         self._sent.clear()
@@ -23,6 +24,6 @@ class Pace:
         self._sent.append((now_s, op))
         while self._sent[0][0] <= now_s - 1:
             self._sent.popleft()
-        if len(self._sent) > MAX_REQUESTS and not self._world.fault:
+        if len(self._sent) > self.limit and not self._world.fault:
             last = " ".join(Op(op).name for _, op in list(self._sent)[-12:])
-            self._world.fault = f"{self._program.name} sent over {MAX_REQUESTS} requests without progress: ... {last}"
+            self._world.fault = f"{self._program.name} sent over {self.limit} requests without progress: ... {last}"

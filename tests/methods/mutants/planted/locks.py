@@ -105,3 +105,24 @@ CLIENT = by_name(
     ),
     Mutant("writers share", "client/client.py", "if shared:", "if True:"),
 )
+#: For the leader loops and shard workers in those two simulations.
+RECIPE_LOOPS = by_name(
+    reused("early release", "lease-is-released-before-its-task-ends"),
+    reused("no stop at a loss", "thread-is-not-told-of-a-loss"),
+    Mutant("no second term", "recipes/candidate.py", "self._stopping.wait(PAUSE_S)", "self._stopping.wait()"),
+    Mutant("needless stop", "recipes/shards.py", "kept = set(share)", "kept = set(share[1:])"),
+    Mutant("no handover", "recipes/shards.py", "kept = set(share)", "kept = set(self._owned)"),
+)
+CLIENT_LOOPS = by_name(
+    reused("early release", "lock-is-released-before-its-task-ends"),
+    Mutant(
+        "early close of the session",
+        "client/run.py",
+        "self.stopping.set()",
+        "self.stopping.set()\n            self._session and self.io.spawn(self._session.close())",
+    ),
+    reused("no stop at a loss", "task-is-not-cancelled-at-a-loss"),
+    Mutant("no second term", "client/candidate.py", "self._interrupt, PAUSE_S)", "self._interrupt, 1e6)"),
+    Mutant("needless stop", "client/shards.py", "kept = set(share)", "kept = set(share[1:])"),
+    Mutant("no handover", "client/shards.py", "kept = set(share)", "kept = set(share and self._owned)"),
+)

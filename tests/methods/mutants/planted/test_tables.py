@@ -19,6 +19,7 @@ from tests.methods.mutants.planting import module_at, replacements
 TABLES = [
     *(each.BUGS for each in (cluster, features, migration, operations, proxies)),
     *(features.BACKPRESSURE, features.STREAMS, migration.IN_PLACE, locks.CLIENT, locks.CLUSTER, locks.RECIPES),
+    *(locks.CLIENT_LOOPS, locks.RECIPE_LOOPS),
 ]
 
 
