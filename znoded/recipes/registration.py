@@ -298,8 +298,12 @@ class _Registrar:
             except ConnectionLoss:
                 client.handler.sleep_func(retry.pause_s())
             except (KazooException, ConnectionError) as error:
-                log.warning("%s stays listed until its session ends: %r", path, error)
-                return
+                if not self._has_left.is_set():
+                    log.warning("%s stays listed until it can be deleted, or its session ends: %r", path, error)
+                if self.follower.connection.is_own or self.follower.connection.refusal:
+                    return
+                self._has_left.set()  # a close does not wait for an ACL to change, or for a read-only server
+                client.handler.sleep_func(retry.pause_s())
 
     def _answer(self, request: Any) -> Any:
         """Wait for a Kazoo async result through any outage, but not through a refusal of the client."""

@@ -1,7 +1,9 @@
 """Shards: workers divide a set, and hand its parts over."""
 
 import pytest
+from kazoo.exceptions import NotReadOnlyCallError
 
+from znoded.jute.ops import Op
 from znoded.recipes import FencedLock, Shards, ShardsMismatch
 
 PATH = "/jobs/billing"
@@ -80,6 +82,19 @@ def test_a_shard_that_comes_back_waits_for_its_earlier_task(sim, client, other, 
     assert (len(runs), sorted(began)) == (1, [0, 1])
     sim.sleep(5)
     assert sorted(began) == [0, 0, 1, 1]
+
+
+def test_a_worker_whose_leave_is_refused_leaves_later(sim, app, client, other, runs):
+    staying, leaving = (Shards(each, PATH, 2, runs).start() for each in (other, client))
+    sim.sleep(0.5)
+    app.refusals[Op.DELETE] = NotReadOnlyCallError
+    leaving.close()
+    sim.sleep(5)
+    (warning,) = sim.logged("WARNING")
+    assert "stays listed" in warning
+    app.refusals.clear()
+    sim.sleep(2)
+    assert shares(staying) == [2]
 
 
 def test_a_deleted_registration_interrupts_nothing(sim, client, other, runs):
