@@ -6,6 +6,7 @@ import pytest
 
 from tests.client.world import PRIVATE, SILENCE, worlds
 from znoded.client import ApiError, ShardsMismatch, Standing
+from znoded.client.shards import _StoredSet
 
 PATH = "/jobs/billing"
 pytestmark = worlds("asyncio", "twisted")
@@ -148,6 +149,17 @@ def test_a_shard_that_comes_back_waits_for_its_earlier_task(world, terms):
     assert (len(terms), sorted(began)) == (1, [0, 1])
     world.run(5)
     assert sorted(began) == [0, 0, 1, 1]
+
+
+def test_no_task_begins_in_jeopardy(world, terms, monkeypatch):
+    monkeypatch.setattr(_StoredSet, "check_unchanged", lambda _self: world.client.io.sleep(11))
+    world.answer("session/keepalive", SILENCE)
+    started(world, world.client.shards(PATH, 1, terms, session_timeout_ms=20_000))
+    world.run(12)
+    assert (len(world.queue(f"{PATH}/shards/0")), terms) == (1, [])
+    world.answer("session/keepalive", None)
+    world.break_connections()
+    assert world.run(5, lambda: terms)
 
 
 def test_another_set_is_refused_at_the_start_and_ends_a_running_worker(world, terms):

@@ -89,7 +89,7 @@ class Candidate:
                 await self._check()
             self._tries_first = False
             self._run.succeeded()
-            if not self._is_stopping and held.standing is not Standing.LOST:
+            if await held.wait_until_safe() and not self._is_stopping:
                 await self._lead(held)
         except Exception as error:
             if not self._is_cancelling:  # on Twisted, a cancellation is an Exception

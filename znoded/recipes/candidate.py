@@ -10,10 +10,12 @@ from collections.abc import Callable
 from kazoo.exceptions import ConnectionLoss
 
 from znoded.common.leading import PAUSE_S, STOP_S, TaskLog, check_task
+from znoded.common.tenure import Standing
 from znoded.recipes.clock import Event
 from znoded.recipes.connection import per_client
 from znoded.recipes.dispatcher import Dispatcher, Reply
 from znoded.recipes.errors import LeaseLost
+from znoded.recipes.follower import POLL_S
 from znoded.recipes.lease import Lease
 from znoded.recipes.lock import FencedLock
 from znoded.recipes.run import Run
@@ -84,6 +86,8 @@ class Candidate:
         return self._lock.acquire()
 
     def _lead(self, lease: Lease) -> None:
+        while lease.standing is Standing.JEOPARDY and not self._stopping.is_set():
+            lease.wait_until_safe(POLL_S)
         self._stop_task = stop = self._run.client.handler.event_object()
         lease._at_end(lambda: self._tell(stop))
         try:

@@ -5,6 +5,7 @@ from kazoo.exceptions import NotReadOnlyCallError
 
 from znoded.jute.ops import Op
 from znoded.recipes import FencedLock, Shards, ShardsMismatch
+from znoded.recipes.shards import _StoredSet
 
 PATH = "/jobs/billing"
 
@@ -95,6 +96,16 @@ def test_a_worker_whose_leave_is_refused_leaves_later(sim, app, client, other, r
     app.refusals.clear()
     sim.sleep(2)
     assert shares(staying) == [2]
+
+
+def test_no_task_begins_in_jeopardy(sim, app, client, runs, monkeypatch):
+    monkeypatch.setattr(_StoredSet, "check_unchanged", lambda *_: (app.cut(), sim.settle()))
+    Shards(client, PATH, 1, runs).start()
+    sim.sleep(2)
+    assert (len(sim.children(f"{PATH}/shards/0")), runs) == (3, [])
+    app.mend()
+    sim.sleep(3)
+    assert runs == [0]
 
 
 def test_a_deleted_registration_interrupts_nothing(sim, client, other, runs):
