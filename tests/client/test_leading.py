@@ -4,7 +4,7 @@ from contextlib import suppress
 
 import pytest
 
-from tests.client.world import PRIVATE, SILENCE, worlds
+from tests.client.world import PRIVATE, SILENCE, refusal, worlds
 from znoded.client import ApiError, ShardsMismatch, Standing
 from znoded.client.shards import _StoredSet
 
@@ -109,6 +109,15 @@ def test_a_start_in_an_outage_returns_and_works_later(world, terms):
     world.answer("*", None)
     assert world.run(40, lambda: len(terms) == 3)
     assert [each.error for each in recipes] == [None, None]
+
+
+def test_an_answer_that_comes_with_the_timeout_of_the_start_leaves_no_error(world, terms):
+    world.answer("multiplex", refusal("no_such_page", 404))
+    world.answer("lock/acquire", lambda _request: world.process.pause(0.2))
+    leader = world.client.lead(PATH, terms, timeout_s=0.1)
+    world.result(leader.start(), 3)
+    world.run()
+    assert (len(terms), leader.error) == (1, None)
 
 
 def test_a_start_raises_a_refusal(world, terms):

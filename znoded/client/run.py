@@ -150,7 +150,8 @@ class Runner(ABC):
         self._run = run = Run(self._client, self.path, self._options)
         io.spawn(self._work_and_end(run, self._prepare(run)))
         try:
-            if not await wait_for(io, run.answered, timeout_s):
+            await wait_for(io, run.answered, timeout_s)
+            if not run.is_answered:  # after a pause, the answer may come in the same turn as the timeout
                 run.failures.note(run.failures.error or Unavailable(f"no answer within {timeout_s:g} s"))
                 run.answer()
             elif run.refusal:
