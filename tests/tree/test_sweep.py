@@ -3,9 +3,9 @@
 from __future__ import annotations
 
 from tests.jute.factory import string
-from tests.tree.world import CHILDREN, DELETED, Client, TreeHarness
+from tests.tree.world import CHILDREN, DELETED, Client, TreeHarness, only
 from znoded.jute.errors import ErrorCode
-from znoded.jute.ops import Op
+from znoded.jute.ops import Op, Perm
 from znoded.tree.sweep import sweep_candidates
 
 
@@ -27,6 +27,18 @@ def test_a_container_is_due_once_it_was_used_and_emptied(tree: TreeHarness, clie
     for path in (b"/c", b"/plain"):
         client.delete(path + b"/x")
     assert due(tree) == [b"/c"]
+
+
+def test_a_container_stays_while_it_has_an_acl_that_was_set_later(tree: TreeHarness, client: Client) -> None:
+    acl = only(b"world", b"anyone", Perm.ALL & ~Perm.WRITE)
+    client.create(b"/services")
+    client.create_container(b"/services/billing")
+    client.create(b"/services/billing/x")
+    client.set_acl(b"/services/billing", acl)
+    client.delete(b"/services/billing/x")
+    assert due(tree) == []
+    client.set_acl(b"/services", acl)
+    assert due(tree) == [b"/services/billing"]
 
 
 def test_a_ttl_node_is_due_when_it_was_childless_and_not_set_for_longer_than_its_time(

@@ -14,7 +14,7 @@ from znoded.tree.create import CONTAINER
 from znoded.tree.delete import remove_node
 from znoded.tree.history.authors import Cause, encode_author
 from znoded.tree.moves.state import Phase
-from znoded.tree.znode import mtime_of, mzxid_of, pzxid_of
+from znoded.tree.znode import aversion_of, mtime_of, mzxid_of, pzxid_of
 
 if TYPE_CHECKING:
     from znoded.tree.tree import Tree
@@ -36,8 +36,12 @@ def sweep_candidates(
         if placement.phase is not Phase.SETTLED:
             continue
         node = tree.nodes[path]
-        was_used = path in tree.created
-        if was_used if kind == CONTAINER else is_older(max(mzxid_of(node), placement.zxid), mtime_of(node), kind):
+        if kind == CONTAINER:
+            # Its next user would create it again without an ACL that was set later, as on a service's znode.
+            is_due = path in tree.created and (not aversion_of(node) or tree.has_parents_acl(path))
+        else:
+            is_due = is_older(max(mzxid_of(node), placement.zxid), mtime_of(node), kind)
+        if is_due:
             found.append((path, mzxid_of(node), pzxid_of(node)))
     return found
 

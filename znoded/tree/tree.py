@@ -47,7 +47,7 @@ from znoded.tree.moves import commands as move_commands
 from znoded.tree.moves.state import Moves
 from znoded.tree.multi import multi
 from znoded.tree.options import TreeOptions
-from znoded.tree.paths import names_bytes
+from znoded.tree.paths import names_bytes, parent_of
 from znoded.tree.pulse import no_pulse
 from znoded.tree.quota import HardLimits
 from znoded.tree.receipts import record_receipts
@@ -407,6 +407,9 @@ class Tree:
             self.created[path], self.dirty.created[path] = count, INT.pack(count)
         elif self.created.pop(path, None) is not None:
             self.dirty.created[path] = None
+
+    def has_parents_acl(self, path: bytes) -> bool:
+        return set(self.acls.get(path, ())) == set(self.acls.get(parent_of(path), ()))
 
     def replace_kind(self, path: bytes, kind: int | None) -> None:
         """Mark a znode as a container (0) or a TTL node (its TTL in ms). Pass None for a plain or deleted znode."""

@@ -190,5 +190,4 @@ def _create_parents(tree: Tree, owner: Session, path: bytes, acl: Acls | None, u
 
 def _is_replaceable(tree: Tree, path: bytes) -> bool:
     """Return whether a new znode has its parent's ACL, and is none of the server's settings."""
-    acl, above = (set(tree.acls.get(each, ())) for each in (path, parent_of(path)))
-    return acl == above and not path.startswith(b"/zookeeper/")
+    return tree.has_parents_acl(path) and not path.startswith(b"/zookeeper/")
