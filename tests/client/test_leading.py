@@ -40,11 +40,12 @@ def messages(caplog, level):
 
 def test_a_standby_leads_as_soon_as_the_leader_closes(world, terms, caplog):
     first, second = (started(world, world.client.lead(PATH, terms, identifier=name)) for name in "ab")
+    assert world.result(first.wait(3), 3.1) is False
     waiting = world.start(first.wait())
     assert (first.lease, second.lease, contenders(world)) == (terms[0][0], None, [b"a", b"b"])
     world.result(first.close())
     world.run()
-    assert (first.lease, waiting.is_done, second.lease) == (None, True, terms[1][0])
+    assert (first.lease, waiting.result(), second.lease) == (None, True, terms[1][0])
     world.result(second.close())
     assert (contenders(world), caplog.messages) == ([], [])
 
@@ -67,11 +68,16 @@ def test_a_task_that_raises_is_logged_once_and_runs_again_after_a_pause(world, c
 
     async def task(held):
         tokens.append(held.token)
-        raise ValueError("no database")
+        raise ValueError(f"no database for {held.token}")
 
     started(world, world.client.lead(PATH, task))
     world.run(3.2)
     assert (len(set(tokens)), len(messages(caplog, "ERROR")), contenders(world)) == (4, 1, [])
+
+
+def test_a_task_that_is_not_async_is_named_as_the_cause(world, caplog):
+    started(world, world.client.lead(f"{PATH}/", lambda _held: None))
+    assert "must be async" in caplog.text
 
 
 def test_a_task_that_does_not_stop_keeps_the_lock_beyond_its_client(world, caplog):

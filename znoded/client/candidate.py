@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import inspect
 import logging
 from collections.abc import Awaitable, Callable
 from contextlib import suppress
@@ -10,7 +11,7 @@ from znoded.client.errors import ApiError, LockLost, Unavailable
 from znoded.client.follower import wait_for
 from znoded.client.io import Signal
 from znoded.client.locks import Held
-from znoded.client.run import Run
+from znoded.client.run import Run, is_cancellation
 from znoded.common.leading import PAUSE_S, STOP_S, TaskLog
 from znoded.common.tenure import Standing
 
@@ -51,7 +52,8 @@ class Candidate:
         """
         self._tries_first = tries_first
         while not self._is_stopping:
-            await self._term()
+            with self._run.using_session():
+                await self._term()
             self._interrupt = self._io.signal()
             if not self._is_stopping:
                 await wait_for(self._io, self._interrupt, PAUSE_S)
@@ -90,7 +92,8 @@ class Candidate:
             self._tries_first = False
             self._run.succeeded()
             if await held.wait_until_safe() and not self._is_stopping:
-                await self._lead(held)
+                with self._run.using_session():  # the end of the event loop cancels `_term` before the task has ended
+                    await self._lead(held)
         except Exception as error:
             if not self._is_cancelling:  # on Twisted, a cancellation is an Exception
                 self._tries_first = True
@@ -112,12 +115,13 @@ class Candidate:
     async def _lead(self, held: Held) -> None:
         self.lease = held
         try:
-            await self._task(held)
+            if not inspect.isawaitable(work := self._task(held)):
+                raise TypeError("the task runs on the event loop, so it must be async; for threads, use znoded.recipes")
+            await work
         except (KeyboardInterrupt, SystemExit, GeneratorExit):
             raise
         except BaseException as error:
-            # asyncio and Twisted each have a class of this name.
-            is_cancelled = self._is_cancelling and type(error).__name__ == "CancelledError"
+            is_cancelled = self._is_cancelling and is_cancellation(error)
             if not (is_cancelled or (isinstance(error, LockLost) and held.standing is Standing.LOST)):
                 self._failure = error
         finally:

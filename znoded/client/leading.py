@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING
 from znoded.client.candidate import Candidate
 from znoded.client.locks import Held
 from znoded.client.run import Options, Run, Runner
+from znoded.common.config_cache import normalized
 from znoded.common.leading import check_task
 
 if TYPE_CHECKING:
@@ -24,7 +25,7 @@ class FencedLeader(Runner):
 
     def __init__(self, client: Client, path: str, task: Callable[[Held], Awaitable[object]], options: Options) -> None:
         check_task(task, "held")
-        super().__init__(client, path, options)
+        super().__init__(client, normalized(path), options)
         self._task = task
         self._candidate: Candidate | None = None
 

@@ -5,12 +5,14 @@ from __future__ import annotations
 import logging
 import math
 from abc import ABC, abstractmethod
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Iterator
+from contextlib import contextmanager
 from typing import TYPE_CHECKING, NamedTuple, Self
 
 from znoded.client.errors import ApiError, Unavailable
 from znoded.client.follower import is_outage, wait_for
 from znoded.client.gate import Gate
+from znoded.client.io import Signal
 from znoded.client.locks import Held, OnStanding
 from znoded.client.sessions import Session
 from znoded.client.txn import Acl
@@ -25,6 +27,20 @@ if TYPE_CHECKING:
     from znoded.client.client import Client
 
 log = logging.getLogger("znoded.client")
+
+
+def is_cancellation(error: BaseException) -> bool:
+    """Return whether `error` is asyncio's or Twisted's CancelledError."""
+    return type(error).__name__ == "CancelledError"
+
+
+async def until_cancelled(work: Awaitable[object]) -> None:
+    """Await `work`, and return if the end of the event loop cancels all tasks, so that the locks are still released."""
+    try:
+        await work
+    except BaseException as error:
+        if not is_cancellation(error):
+            raise
 
 
 class Options(NamedTuple):
@@ -58,6 +74,7 @@ class Run:
         self._value = identifier_or_default(options.identifier).encode()
         self._session: Session | None = None
         self._opening = Gate(self.io, 1)
+        self._in_use: dict[Signal, None] = {}
 
     @property
     def is_stopping(self) -> bool:
@@ -116,8 +133,21 @@ class Run:
         self.stop()
         await wait_for(self.io, self.ended, max(self._stopped_s + STOP_S + ANSWER_S - self.io.now_s(), 0))
 
+    @contextmanager
+    def using_session(self) -> Iterator[None]:
+        """Keep the session open during the block, since its close would free the locks."""
+        self._in_use[done := self.io.signal()] = None
+        try:
+            yield
+        finally:
+            del self._in_use[done]
+            done.set()
+
     async def end(self) -> None:
         """Close the session, once no task runs."""
+        self.stop()
+        while self._in_use:
+            await next(iter(self._in_use)).wait()
         if self._session is not None:
             await self._session.close()
         self.ended.set()
@@ -162,13 +192,18 @@ class Runner(ABC):
             raise
         return self
 
-    async def wait(self) -> None:
-        """Wait until it is closed. Raises ShardsMismatch if that has ended it."""
-        if (run := self._run) is not None and not run.origin.is_inherited:
+    async def wait(self, timeout_s: float | None = None) -> bool:
+        """Wait until it is closed. Return False on timeout. Raises ShardsMismatch if that has ended it."""
+        if (run := self._run) is None or run.origin.is_inherited:
+            return True
+        if timeout_s is None or timeout_s == math.inf:
             await run.stopping.wait()
-            await run.close()
-            if run.mismatch:
-                raise run.mismatch
+        elif not await wait_for(run.io, run.stopping, max(timeout_s, 0)):
+            return False
+        await run.close()
+        if run.mismatch:
+            raise run.mismatch
+        return True
 
     async def close(self) -> None:
         """Cancel the tasks, and wait up to 10 s for them. Each lock is released when its task has ended."""
@@ -183,9 +218,9 @@ class Runner(ABC):
 
     @abstractmethod
     def _prepare(self, run: Run) -> Callable[[], Awaitable[None]]:
-        """Set `run.on_stop`, and return the function that works until then, and returns when no task runs."""
+        """Set `run.on_stop`, and return the function that works until then."""
 
     async def _work_and_end(self, run: Run, work: Callable[[], Awaitable[None]]) -> None:
         """Run in the background. That keeps this object alive, to which its client has only a weak reference."""
-        await work()
+        await until_cancelled(work())
         await run.end()

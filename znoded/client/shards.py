@@ -13,7 +13,7 @@ from znoded.client.follower import Follower, Round
 from znoded.client.io import Signal
 from znoded.client.locks import Held
 from znoded.client.registration import Registration
-from znoded.client.run import Options, Run, Runner
+from znoded.client.run import Options, Run, Runner, until_cancelled
 from znoded.client.subtree import pages
 from znoded.client.txn import Acl
 from znoded.common.leading import SETTLE_S, check_task
@@ -83,25 +83,24 @@ class _Worker(Generic[S]):
         self._set_follower = Follower(run.io, partial(watch, key=shards.path), self._join, run.failed)
         self._list_follower = Follower(run.io, partial(watch, prefix=shards.workers_path), self._assign, run.failed)
         self._owned: dict[S, Candidate] = {}
-        #: Each candidate whose loop runs, also after its shard has moved, with the signal of that loop's end.
-        self._running: dict[Candidate, tuple[S, Signal]] = {}
-        #: That signal for each shard's latest candidate.
+        #: The shard of each candidate whose loop runs, also after that shard has moved.
+        self._running: dict[Candidate, S] = {}
+        #: The end of each shard's latest loop.
         self._latest: dict[S, Signal] = {}
 
     @property
     def leases(self) -> dict[S, Held]:
-        return {shard: each.lease for each, (shard, _) in self._running.items() if each.lease}
+        return {shard: each.lease for each, shard in self._running.items() if each.lease}
 
     async def work(self) -> None:
         self._set_follower.start()
-        await self._run.stopping.wait()
+        await until_cancelled(self._run.stopping.wait())
+        self._run.stop()
         await self._run.io.sleep(0)  # a follower may have stopped the run, and cannot cancel itself
         self._set_follower.close()
         self._list_follower.close()
         self._take([])
         await self.registration.close()
-        for _, ended in list(self._running.values()):
-            await ended.wait()
 
     async def _join(self, _current: Round) -> None:
         revision = await self._stored.check()
@@ -136,14 +135,15 @@ class _Worker(Generic[S]):
                 path, task = self._set.lock_path(shard), partial(self._task, shard)
                 self._owned[shard] = candidate = Candidate(self._run, path, task, self._stored.check_unchanged)
                 previous, self._latest[shard] = self._latest.get(shard), self._run.io.signal()
-                self._running[candidate] = shard, self._latest[shard]
-                self._run.io.spawn(self._serve(candidate, previous))
+                self._running[candidate] = shard
+                self._run.io.spawn(self._serve(candidate, previous, self._latest[shard]))
 
-    async def _serve(self, candidate: Candidate, previous: Signal | None) -> None:
+    async def _serve(self, candidate: Candidate, previous: Signal | None, ended: Signal) -> None:
         if previous is not None:  # the shard has come back, and its earlier task may have outlived its lock
             await previous.wait()
         await candidate.loop()
-        self._running.pop(candidate)[1].set()
+        del self._running[candidate]
+        ended.set()
 
 
 class _StoredSet:

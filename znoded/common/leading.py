@@ -15,7 +15,7 @@ PAUSE_S = 1.0
 STOP_S = 10.0
 #: How long a shard worker waits before it lists the workers, so that those which start together move no shards.
 SETTLE_S = 0.05
-#: A task's exception is not logged again within this time.
+#: A task's exception is not logged within this time of one of the same class.
 REPEAT_S = 60.0
 
 
@@ -30,6 +30,8 @@ def identifier_or_default(identifier: str) -> str:
 
 def check_task(task: Callable[..., object], *parameters: str) -> None:
     """Raise TypeError unless `task` can be called with so many arguments. Otherwise each term would only log that."""
+    if inspect.isgeneratorfunction(task) or inspect.isasyncgenfunction(task):
+        raise TypeError("the task has a yield, so calling it would run none of its code")
     try:
         inspect.signature(task, follow_wrapped=False).bind(*parameters)
     except ValueError:  # some built-ins have no signature
@@ -62,11 +64,11 @@ class TaskLog:
     def __init__(self, path: str, log: logging.Logger) -> None:
         self._path = path
         self._log = log
-        self._last, self._logged_s = "", -math.inf
+        self._logged_s: dict[type[BaseException], float] = {}
 
     def failed(self, error: BaseException, now_s: float) -> None:
-        if repr(error) != self._last or now_s >= self._logged_s + REPEAT_S:
-            self._last, self._logged_s = repr(error), now_s
+        if now_s >= self._logged_s.get(type(error), -math.inf) + REPEAT_S:
+            self._logged_s[type(error)] = now_s
             self._log.error("%s: the task failed, and is tried again in %g s", self._path, PAUSE_S, exc_info=error)
 
     def has_not_stopped(self) -> None:

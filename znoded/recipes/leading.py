@@ -6,6 +6,7 @@ from collections.abc import Callable
 from functools import partial
 from typing import Any
 
+from znoded.common.config_cache import normalized
 from znoded.common.leading import identifier_or_default
 from znoded.common.tenure import GRACE_S
 from znoded.recipes.candidate import Candidate, check_thread_task
@@ -38,7 +39,7 @@ class FencedLeader(Runner):
         timeout_s: float = 10.0,
     ) -> None:
         check_thread_task(task, "lease", "stop")
-        super().__init__(client, path, identifier, timeout_s)
+        super().__init__(client, normalized(path), identifier, timeout_s)
         self._task = task
         self._new_lock = partial(Candidacy, grace_s=grace_s, on_standing=on_standing, survive_outage=survive_outage)
         self._candidate: Candidate | None = None

@@ -93,3 +93,37 @@ def test_three_processes_of_uvicorn_share_the_work(znoded_server, tmp_path):
             server.wait(WAIT_TIMEOUT_S)
         assert (queues(), election.leader()) == ([[]] * 8, None)
     assert not re.search("Traceback|registration|cannot take part", log.read_text()), log.read_text()
+
+
+EXITING_WORKER = """
+import asyncio, signal, sys
+from znoded.client.asyncio_io import asyncio_client
+
+async def work(*arguments):
+    print("working", flush=True)
+    try:
+        await asyncio.Event().wait()
+    finally:
+        await asyncio.sleep(0.2)
+        print("held" if await client.get(arguments[-1].key) else "released early")
+
+async def main():
+    options = {"session_timeout_ms": 600_000}
+    async with client.lead("/leader", work, **options), client.shards("/jobs", 2, work, **options) as worker:
+        await worker.wait()
+
+client = asyncio_client(sys.argv[1])
+signal.signal(signal.SIGTERM, lambda *_: sys.exit())
+asyncio.run(main())
+"""
+
+
+def test_an_exit_that_cancels_all_of_asyncios_tasks_hands_over_after_they_have_ended(znoded_server):
+    command = [sys.executable, "-c", EXITING_WORKER, znoded_server.api_hosts]
+    with subprocess.Popen(command, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True) as process:
+        assert [process.stdout.readline() for _ in range(3)] == ["working\n"] * 3
+        process.terminate()
+        assert (process.stdout.read(), process.wait()) == ("held\n" * 3, 0)
+    with connected(znoded_server.hosts) as client:
+        for path in "/leader", "/jobs/shards/0", "/jobs/shards/1", "/jobs/workers":
+            assert not (stat := client.exists(path)) or not stat.numChildren

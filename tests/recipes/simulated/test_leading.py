@@ -135,3 +135,5 @@ def test_a_task_that_could_never_run_is_refused():
     pytest.raises(TypeError, FencedLeader, "a", LOCK, "name").match("not a callable")
     pytest.raises(TypeError, FencedLeader, "a", LOCK, coroutine).match("znoded.client")
     pytest.raises(TypeError, FencedLeader, "a", LOCK, print, 7).match("identifier is 7")
+    pytest.raises(TypeError, FencedLeader, "a", LOCK, lambda _lease, _stop: (yield)).match("yield")
+    pytest.raises(ValueError, FencedLeader, "a", "", print).match("must start with /")
