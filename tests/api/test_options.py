@@ -313,7 +313,7 @@ def releases():
 
 WRITES = {
     "put": list(creates("put")),
-    "create": list(creates("create", sequential=True)),
+    "create": list(creates("create", sequential=True, parent_container=True)),
     "update": list(updates()),
     "compare": list(compares()),
     "delete": list(deletes()),
