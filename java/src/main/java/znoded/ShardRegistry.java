@@ -26,6 +26,8 @@ import znoded.Inheritance.Use;
 final class ShardRegistry {
     private static final SecureRandom RANDOM = new SecureRandom();
     private static final long LEAVE_TIMEOUT_MS = 5_000;
+    /** The wait before each listing, so that workers which come or go together move each shard only once. */
+    private static final long SETTLE_MS = 50;
 
     private final CuratorFramework client;
     private final ShardSet set;
@@ -58,6 +60,7 @@ final class ShardRegistry {
             if (own == null || own.getEphemeralOwner() != session.zooKeeper.getSessionId()) {
                 register(session, call, own != null);
             }
+            call.sleep(SETTLE_MS);
             List<String> listed = call.await(session.children(workersPath, wakeup.on(session, workersPath)));
             if (!listed.contains(id)) {
                 throw new KeeperException.NoNodeException(ownPath);

@@ -56,8 +56,6 @@ public final class Shards implements AutoCloseable {
 
     private static final Logger LOG = LoggerFactory.getLogger(Shards.class);
     private static final long START_TIMEOUT_S = 10;
-    /** The wait after a change, so that workers which come or go together move each shard only once. */
-    private static final long SETTLE_MS = 50;
 
     private final CuratorFramework client;
     private final String path;
@@ -196,12 +194,20 @@ public final class Shards implements AutoCloseable {
     private void follow(Loop loop) throws Exception {
         try (Wakeup wakeup = new Wakeup()) {
             while (loop.isOpen()) {
-                assign(registry.share(wakeup));
+                Set<String> share = registry.share(wakeup);
+                keepOnly(share);
+                for (String shard : share) {
+                    if (!campaigns.containsKey(shard)) {
+                        campaigns.put(shard, startCampaign(shard));
+                        if (wakeup.isDue()) { // the rest may be another worker's by now
+                            break;
+                        }
+                    }
+                }
                 loop.refusal = null;
                 started.complete(null);
                 loop.madeProgress();
                 wakeup.await(Call.NO_TIMEOUT);
-                Thread.sleep(SETTLE_MS);
             }
         } catch (MismatchException changed) {
             refuse(changed);
@@ -221,8 +227,8 @@ public final class Shards implements AutoCloseable {
         follower.stop();
     }
 
-    /** Stops the campaigns of the shards that have moved, without waiting for them, and starts those of new ones. */
-    private void assign(Set<String> share) {
+    /** Stops the campaigns of the shards that have moved, without waiting for them. */
+    private void keepOnly(Set<String> share) {
         stopping.removeIf(campaign -> campaign.ended.isDone());
         campaigns.forEach((shard, campaign) -> {
             if (!share.contains(shard)) {
@@ -231,7 +237,6 @@ public final class Shards implements AutoCloseable {
             }
         });
         campaigns.keySet().retainAll(share);
-        share.forEach(shard -> campaigns.computeIfAbsent(shard, this::startCampaign));
     }
 
     private Loop startCampaign(String shard) {
@@ -272,7 +277,7 @@ public final class Shards implements AutoCloseable {
         }
         started.complete(null);
         try {
-            assign(Collections.emptySet());
+            keepOnly(Collections.emptySet());
             registry.leave();
             stopping.forEach(campaign -> campaign.join(endNs));
         } finally {

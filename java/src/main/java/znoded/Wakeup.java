@@ -36,6 +36,11 @@ final class Wakeup implements Watcher, AutoCloseable {
         }
     }
 
+    /** Returns whether {@link #await} would return at once for an event. */
+    boolean isDue() {
+        return events.availablePermits() > 0;
+    }
+
     /** Waits for a change, a reconnect or the end of the session, for at most {@code timeoutNs}. */
     void await(long timeoutNs) throws InterruptedException {
         long verifyNs = ThreadLocalRandom.current().nextLong(VERIFY_NS * 3 / 4, VERIFY_NS * 5 / 4);
