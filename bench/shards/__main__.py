@@ -124,7 +124,7 @@ def parse(arguments: Sequence[str] | None) -> argparse.Namespace:
     add("--only", action="append", choices=TITLES, help="measure only this library; repeatable")
     add("--rounds", type=int, default=3, help="counted starts, leaves and joins (default 3)")
     add("--session-timeout", type=float, default=10.0, help="in seconds (default 10)")
-    add("--jvm-warm-up", type=float, default=25.0, help="seconds of uncounted starts for Java and Helix (default 25)")
+    add("--jvm-warm-up", type=float, default=60.0, help="seconds of uncounted starts for Java and Helix (default 60)")
     add("--directory", type=Path, default=CACHE, help="where the servers keep their data meanwhile")
     add("--json", type=Path, default=CACHE / "shards.json", help="file for every figure")
     options = parser.parse_args(arguments)
