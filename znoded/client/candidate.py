@@ -11,7 +11,7 @@ from znoded.client.errors import ApiError, LockLost, Unavailable
 from znoded.client.follower import wait_for
 from znoded.client.io import Signal
 from znoded.client.locks import Held
-from znoded.client.run import Run, is_cancellation
+from znoded.client.runner import Run, is_cancellation
 from znoded.common.leading import PAUSE_S, STOP_S, TaskLog
 from znoded.common.tenure import Standing
 

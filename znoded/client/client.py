@@ -32,7 +32,7 @@ from znoded.client.members import Member, Members, access_of
 from znoded.client.pool import PlainCall
 from znoded.client.registration import Registration
 from znoded.client.retries import MAX_PAUSE_S, Retrier, cause_of
-from znoded.client.run import Options, Runner
+from znoded.client.runner import Options, Runner
 from znoded.client.sessions import KEEP_ALIVES, Session
 from znoded.client.shards import Shards
 from znoded.client.sockets import drop_inherited

@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING
 
 from znoded.client.candidate import Candidate
 from znoded.client.locks import Held
-from znoded.client.run import Options, Run, Runner
+from znoded.client.runner import Options, Run, Runner
 from znoded.common.config_cache import normalized
 from znoded.common.leading import check_task
 

@@ -13,7 +13,7 @@ from znoded.client.follower import Follower, Round
 from znoded.client.io import Signal
 from znoded.client.locks import Held
 from znoded.client.registration import Registration
-from znoded.client.run import Options, Run, Runner, until_cancelled
+from znoded.client.runner import Options, Run, Runner, until_cancelled
 from znoded.client.subtree import pages
 from znoded.client.txn import Acl
 from znoded.common.leading import SETTLE_S, check_task

@@ -18,7 +18,7 @@ from znoded.recipes.errors import LeaseLost
 from znoded.recipes.follower import POLL_S
 from znoded.recipes.lease import Lease
 from znoded.recipes.lock import FencedLock
-from znoded.recipes.run import Run
+from znoded.recipes.runner import Run
 
 log = logging.getLogger("znoded.recipes")
 
@@ -37,7 +37,11 @@ class Candidate:
     """
 
     def __init__(
-        self, run: Run, lock: FencedLock, task: Callable[[Lease, Event], object], check: Callable[[Lease], object] = id
+        self,
+        run: Run,
+        lock: FencedLock,
+        task: Callable[[Lease, Event], object],
+        check: Callable[[Lease], object] | None = None,
     ) -> None:
         #: The lease of the running task.
         self.lease: Lease | None = None
@@ -57,7 +61,8 @@ class Candidate:
         while not (self._stopping.is_set() or self._run.is_inherited):
             try:
                 with self._acquire(tries_first) as lease:
-                    self._check(lease)
+                    if self._check:
+                        self._check(lease)
                     self._run.succeeded()
                     self._lead(lease)
                 tries_first = False

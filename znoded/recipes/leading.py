@@ -12,7 +12,7 @@ from znoded.common.tenure import GRACE_S
 from znoded.recipes.candidate import Candidate, check_thread_task
 from znoded.recipes.election import Candidacy
 from znoded.recipes.lease import Lease, OnStanding
-from znoded.recipes.run import Run, Runner
+from znoded.recipes.runner import Run, Runner
 
 _CONNECT_POLL_S = 0.01
 

@@ -21,7 +21,7 @@ from znoded.recipes.inheritance import Inheritance
 from znoded.recipes.lease import Lease, OnStanding
 from znoded.recipes.lock import FencedLock
 from znoded.recipes.registration import Registration
-from znoded.recipes.run import Run, Runner
+from znoded.recipes.runner import Run, Runner
 
 
 class Shards(Runner, Generic[S]):

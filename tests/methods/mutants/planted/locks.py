@@ -117,7 +117,7 @@ CLIENT_LOOPS = by_name(
     reused("early release", "lock-is-released-before-its-task-ends"),
     Mutant(
         "early close of the session",
-        "client/run.py",
+        "client/runner.py",
         "self.stopping.set()",
         "self.stopping.set()\n            self._session and self.io.spawn(self._session.close())",
     ),

@@ -1,14 +1,9 @@
 package znoded;
 
-import static java.util.concurrent.TimeUnit.MINUTES;
-
 import org.apache.curator.framework.CuratorFramework;
 
 /** The round of a leader or a shard: waits for a lock, runs a task until it ends, and only then releases the lock. */
 final class Campaign implements Loop.Round {
-    /** A failure that ends so long a term is logged, even if the term before ended in the same way. */
-    private static final long LONG_TERM_NS = MINUTES.toNanos(1);
-
     private final CuratorFramework client;
     private final String path;
     private final byte[] data;
@@ -29,7 +24,6 @@ final class Campaign implements Loop.Round {
     @Override
     public void run(Loop loop) throws Exception {
         Lease lease = acquire(loop);
-        long startNs = System.nanoTime();
         try {
             lease.ended.thenRun(loop::interrupt);
             if (loop.isOpen()) {
@@ -42,9 +36,6 @@ final class Campaign implements Loop.Round {
         } finally {
             loop.shield();
             lease.release();
-            if (System.nanoTime() - startNs > LONG_TERM_NS) {
-                loop.madeProgress();
-            }
         }
     }
 

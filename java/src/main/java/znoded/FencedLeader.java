@@ -144,7 +144,6 @@ public final class FencedLeader implements AutoCloseable {
             while (loop.isOpen()) {
                 Call call = new Call(client, Loop.THROUGH_OUTAGES, Call.NO_TIMEOUT);
                 report.accept(call.retrying(session -> LeaderReader.read(session, call, fullPath(), wakeup)));
-                loop.madeProgress();
                 if (loop.isOpen()) { // the listener may have swallowed the interrupt
                     wakeup.await(Call.NO_TIMEOUT);
                 }

@@ -4,6 +4,8 @@ import static java.util.concurrent.TimeUnit.NANOSECONDS;
 import static java.util.concurrent.TimeUnit.SECONDS;
 
 import java.io.Closeable;
+import java.util.HashMap;
+import java.util.Map;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.Future;
 import org.apache.curator.RetryPolicy;
@@ -26,6 +28,8 @@ final class Loop implements Closeable {
 
     private static final Logger LOG = LoggerFactory.getLogger(Loop.class);
     private static final long PAUSE_MS = 1_000;
+    /** A failure is not logged within this time of one of the same class. */
+    private static final long REPEAT_NS = SECONDS.toNanos(60);
 
     final Thread thread;
     /** Completes in the loop's thread after the last round. Nothing of this class interrupts its actions. */
@@ -36,7 +40,8 @@ final class Loop implements Closeable {
     private final CuratorFramework client;
     private final Round round;
     private volatile boolean isStopped;
-    private String lastFailure;
+    /** When each class of failure was last logged. */
+    private final Map<Class<?>, Long> loggedNs = new HashMap<>();
 
     // The monitor guards the rest.
     private boolean isInterruptible;
@@ -51,11 +56,6 @@ final class Loop implements Closeable {
 
     boolean isOpen() {
         return !isStopped && client.getState() != CuratorFrameworkState.STOPPED;
-    }
-
-    /** Records that the round got past its last failure. Until then, repeats of that failure are not logged. */
-    void madeProgress() {
-        lastFailure = null;
     }
 
     /** Interrupts the round, and logs it if it still runs 10 s later. */
@@ -115,12 +115,12 @@ final class Loop implements Closeable {
             try {
                 Thread.sleep(pauseMs);
                 round.run(this);
-                madeProgress();
             } catch (Throwable failure) {
-                if (isOpen() && !failure.toString().equals(lastFailure)) {
+                Long lastNs = loggedNs.get(failure.getClass());
+                if (isOpen() && (lastNs == null || System.nanoTime() - lastNs >= REPEAT_NS)) {
+                    loggedNs.put(failure.getClass(), System.nanoTime());
                     LOG.warn("{} failed, and tries again every second", thread.getName(), failure);
                 }
-                lastFailure = failure.toString();
             }
             shield();
         }

@@ -206,7 +206,6 @@ public final class Shards implements AutoCloseable {
                 }
                 loop.refusal = null;
                 started.complete(null);
-                loop.madeProgress();
                 wakeup.await(Call.NO_TIMEOUT);
             }
         } catch (MismatchException changed) {
@@ -254,6 +253,7 @@ public final class Shards implements AutoCloseable {
             refuse(changed);
             return;
         }
+        lease.awaitSafe(); // the check may have been slow
         synchronized (leases) {
             while (leases.containsKey(shard)) { // the task of an earlier campaign has outlasted its lease
                 leases.wait();

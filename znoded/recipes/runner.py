@@ -30,7 +30,7 @@ _current: ContextVar[Run | None] = ContextVar("current", default=None)
 
 
 class Run:
-    """The state that a recipe's threads share, from one `start` until they have all ended."""
+    """The client and the errors that a leader's or worker's threads share, from one `start` until they have ended."""
 
     def __init__(self, connection: Connection, path: str) -> None:
         self.connection = connection
@@ -143,7 +143,7 @@ class Runner(ABC):
         return True
 
     def close(self) -> None:
-        """Tell the tasks to stop, and wait up to 10 s for them. Each lock is released when its task has ended."""
+        """Tell the tasks to stop, and wait about 10 s at most. Each lock is released when its task has ended."""
         if self._run is not None and not self._run.is_inherited:
             self._run.close()
 

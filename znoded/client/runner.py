@@ -54,7 +54,7 @@ class Options(NamedTuple):
 
 
 class Run:
-    """The state that a recipe's tasks share, from one `start` until they have all ended. That includes a session."""
+    """The session and the errors that a leader's or worker's loops share, from one `start` until they have ended."""
 
     def __init__(self, client: Client, path: str, options: Options) -> None:
         self.io = client.io
@@ -206,7 +206,7 @@ class Runner(ABC):
         return True
 
     async def close(self) -> None:
-        """Cancel the tasks, and wait up to 10 s for them. Each lock is released when its task has ended."""
+        """Cancel the tasks, and wait about 10 s at most. Each lock is released when its task has ended."""
         if self._run is not None and not self._run.origin.is_inherited:
             await self._run.close()
 
