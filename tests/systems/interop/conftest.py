@@ -11,6 +11,8 @@ from typing import Any, NoReturn
 
 import pytest
 
+from tests.systems.interop.web_page import TIMEOUT_MS
+
 REQUIRE_VARIABLE = "ZNODED_REQUIRE_INTEROP"
 HERE = Path(__file__).parent
 CHROMIUM_FLAGS = ["--disable-gpu", "--disable-quic", "--disable-background-networking", "--disable-component-update"]
@@ -76,3 +78,25 @@ def browser(parts: Parts) -> Iterator[Any]:
 
     with sync_playwright() as playwright:
         yield playwright.chromium.launch(executable_path=chromium, args=CHROMIUM_FLAGS)
+
+
+@pytest.fixture
+def expect(browser):
+    from playwright.sync_api import expect
+
+    expect.set_options(timeout=TIMEOUT_MS)
+    return expect
+
+
+@pytest.fixture
+def page(browser):
+    """A tab. The test fails on a script error, a violation of the policy, or a request to another host."""
+    page = browser.new_page(viewport={"width": 1280, "height": 800})
+    page.set_default_timeout(TIMEOUT_MS)
+    problems = []
+    page.on("pageerror", lambda error: problems.append(error))
+    page.on("console", lambda line: "Content Security Policy" in line.text and problems.append(line.text))
+    page.on("request", lambda request: request.url.startswith("http://127.0.0.1:") or problems.append(request.url))
+    yield page
+    page.close()
+    assert problems == []

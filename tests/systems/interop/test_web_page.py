@@ -7,15 +7,13 @@ import re
 import subprocess
 import threading
 import urllib.request
-from collections.abc import Iterator
-from contextlib import ExitStack, contextmanager
+from contextlib import ExitStack
 from dataclasses import asdict
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from itertools import cycle
 from uuid import uuid4
 
 import pytest
-from kazoo.client import KazooClient
 from kazoo.security import make_acl, make_digest_acl
 
 from tests.cli.lock.lock_command import ZNODED
@@ -25,46 +23,23 @@ from tests.support.pki import Pki
 from tests.support.proxy_process import ProxyProcess
 from tests.support.server_process import ServerProcess, free_port
 from tests.support.waiting import wait_until
+from tests.systems.interop.web_page import (
+    EDIT,
+    MARKUP,
+    OUT_OF_BOUNDS,
+    TIMEOUT_MS,
+    connected,
+    edit,
+    press,
+    save,
+    sign_in,
+    sign_in_as_operator,
+    url,
+)
 from tests.tenants.harness import identity
 from znoded.admin.routes.changes import MAX_LISTED
 from znoded.recipes import FencedLock
 from znoded.zab_raft.membership.changes import MemberStatus
-
-TIMEOUT_MS = 60_000
-MARKUP = '<img src=x onerror="document.title=1"> & #?%41 ü'
-
-
-@pytest.fixture
-def expect(browser):
-    from playwright.sync_api import expect
-
-    expect.set_options(timeout=TIMEOUT_MS)
-    return expect
-
-
-@pytest.fixture
-def page(browser):
-    """A tab. The test fails on a script error, a violation of the policy, or a request to another host."""
-    page = browser.new_page(viewport={"width": 1280, "height": 800})
-    page.set_default_timeout(TIMEOUT_MS)
-    problems = []
-    page.on("pageerror", lambda error: problems.append(error))
-    page.on("console", lambda line: "Content Security Policy" in line.text and problems.append(line.text))
-    page.on("request", lambda request: request.url.startswith("http://127.0.0.1:") or problems.append(request.url))
-    yield page
-    page.close()
-    assert problems == []
-
-
-@contextmanager
-def connected(address: str) -> Iterator[KazooClient]:
-    client = KazooClient(address, timeout=30)
-    client.start(timeout=60)
-    try:
-        yield client
-    finally:
-        client.stop()
-        client.close()
 
 
 @pytest.fixture(scope="module")
@@ -77,17 +52,6 @@ def server(browser, tmp_path_factory):
 def client(server):
     with connected(server.address) as client:
         yield client
-
-
-def url(server: ServerProcess, place: str = "") -> str:
-    return f"http://127.0.0.1:{server.admin_port}/#/{place}"
-
-
-def sign_in(page, user: str, password: str) -> None:
-    page.get_by_role("button", name="Sign in").last.click()
-    page.get_by_label("User").fill(user)
-    page.get_by_label("Password").fill(password)
-    page.keyboard.press("Enter")
 
 
 def test_a_default_install_shows_its_traffic_and_has_a_strict_policy(page, expect, server, client):
@@ -173,10 +137,6 @@ def test_acls_decide_by_the_identity_given_and_never_by_address(page, expect, se
     page.get_by_label("Password").fill((server.data_dir / "operator-token").read_text())
     page.keyboard.press("Enter")
     expect(page.locator("pre.value")).to_have_text("by address")
-
-
-def sign_in_as_operator(page, server) -> None:
-    sign_in(page, "", (server.data_dir / "operator-token").read_text())
 
 
 def test_sizes_are_measured_on_demand_and_leave_out_what_is_denied(page, expect, server, client):
@@ -598,8 +558,6 @@ def test_a_proxy_with_several_cells_has_a_page_for_each(page, expect, tmp_path):
 
 # ---- edits
 
-EDIT = "[admin]\nedit = true\n"
-
 
 @pytest.fixture(scope="module")
 def editable(browser, tmp_path_factory):
@@ -612,22 +570,6 @@ def editable(browser, tmp_path_factory):
 def other(editable):
     with connected(editable.address) as client:
         yield client
-
-
-def press(page, *names: str) -> None:
-    for name in names:
-        page.get_by_role("button", name=name, exact=True).last.click()
-
-
-def save(page) -> None:
-    press(page, "Review", "Save")
-    page.locator(".editor").wait_for(state="detached")
-
-
-def edit(page, address: str, text: str) -> None:
-    page.goto(address)
-    press(page, "Edit")
-    page.locator("textarea").fill(text)
 
 
 def test_a_default_install_offers_no_edit(page, expect, server):
@@ -907,21 +849,6 @@ def test_right_to_left_text_keeps_its_place_in_paths_and_values(page, expect, ed
     ]:
         page.goto(url(editable, place))
         check(selector, text)
-
-
-#: Returns the texts that leave the window, or the cell, card or dialog that they are in.
-OUT_OF_BOUNDS = """() => {
-  const [walker, range, found] = [document.createTreeWalker(document.body, NodeFilter.SHOW_TEXT), new Range(), []];
-  while (walker.nextNode()) {
-    const parent = walker.currentNode.parentElement;
-    if (parent.closest(".name, #identity, textarea")) continue; // cut off with an ellipsis, or scrolled
-    range.selectNode(walker.currentNode);
-    const { width, left, right } = range.getBoundingClientRect();
-    const box = parent.closest("td, dd, button, nav, .card, dialog, body").getBoundingClientRect();
-    if (width && (left < box.left - 1 || right > Math.min(box.right, innerWidth) + 1)) found.push(`${range}`);
-  }
-  return found;
-}"""
 
 
 def test_every_view_can_be_read_in_a_window_of_375_px(page, expect, editable, other):
