@@ -21,8 +21,9 @@ from twisted.python.failure import Failure
 from znoded import __version__
 from znoded.common.metrics.metric import PARENT, Metric, counter, gauge
 from znoded.jute.primitives import LONG
+from znoded.member.backup.recent_history import with_recent_history
 from znoded.net.blocking import BlockingCall
-from znoded.net.reactor.interface import Reactor
+from znoded.net.reactor.interface import Reactor, wall_ms
 from znoded.tree.tables import META
 from znoded.tree.tree import Tree
 from znoded.zab_raft.errors import CheckpointFailed
@@ -217,4 +218,5 @@ def _copies_bytes(prefix: str) -> list[int]:
 def _archive(source: CheckpointSource, is_current: bool, cluster_id: str) -> ArchiveWriter:
     (zxid,) = LONG.unpack(dict(source.read(META))[b"zxid"])
     created = datetime.now(UTC).isoformat(timespec="seconds")
-    return ArchiveWriter(source, Header(zxid, source.index, source.term, created, __version__, is_current, cluster_id))
+    header = Header(zxid, source.index, source.term, created, __version__, is_current, cluster_id)
+    return ArchiveWriter(with_recent_history(source, wall_ms()), header)

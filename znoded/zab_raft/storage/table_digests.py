@@ -136,6 +136,12 @@ def _digests(tables: Tables) -> Mapping[bytes, int]:
     return {table: int.from_bytes(digest) for table, digest in stored}
 
 
+def digests_after(tables: Tables, added: Mapping[bytes, int]) -> tuple[dict[bytes, bytes], int]:
+    """Return the table of digests and its seal as they would be if each table's digest grew by its `added` amount."""
+    stored = {table: _DIGEST.pack((digest + added.get(table, 0)) % _WRAP) for table, digest in _digests(tables).items()}
+    return stored, digest_of(stored.items()) % _WRAP
+
+
 def _scan_table(tables: Tables, table: bytes) -> Iterator[list[tuple[bytes, bytes]]]:
     """Yield a table's items in chunks. Raises DigestDiffers if a lookup by key does not find the same items.
 

@@ -1,4 +1,4 @@
-"""The backup archive: a whole checkpoint as one stream of bytes, written and read front to back.
+"""The backup archive: a checkpoint as one stream of bytes, written and read front to back.
 
     "znoded backup\\nformat 1\\n" · header frame (JSON) · chunk frames · end frame (SHA-256 of all before it)
 
@@ -24,8 +24,8 @@ from znoded.zab_raft.peers.identity import INCARNATION_BYTES
 from znoded.zab_raft.peers.incoming_state import IncomingState
 from znoded.zab_raft.peers.snapshot_send import ChunkReader
 from znoded.zab_raft.peers.snapshot_wire import CHUNK_BYTES_LIMIT, FRAME_LENGTH_BYTES, Part, encode_part
-from znoded.zab_raft.replica.checkpoints.spool import SpoolingSource
-from znoded.zab_raft.storage.checkpoint import TRANSACTION_BYTES, CheckpointSource
+from znoded.zab_raft.replica.checkpoints.spool import CheckpointView, SpoolingSource
+from znoded.zab_raft.storage.checkpoint import TRANSACTION_BYTES
 
 TITLE = b"znoded backup\n"
 FORMAT = b"format 1\n"
@@ -56,7 +56,7 @@ class Header(NamedTuple):
 class ArchiveWriter:
     """Encodes a verified checkpoint as an archive, piece by piece, at the consumer's pace. Thread-safe."""
 
-    def __init__(self, source: CheckpointSource, header: Header) -> None:
+    def __init__(self, source: CheckpointView, header: Header) -> None:
         """Create the writer. This reads the whole source once, to compute `size_bytes`."""
         self.header = header
         self._source = SpoolingSource(source)

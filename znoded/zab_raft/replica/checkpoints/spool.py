@@ -13,25 +13,35 @@ import sys
 import tempfile
 import threading
 from bisect import bisect_right
+from collections.abc import Callable
 from contextlib import ExitStack, suppress
 from operator import itemgetter
-from typing import BinaryIO
+from typing import BinaryIO, Protocol
 
 import lmdb
 
 from znoded.jute.primitives import JuteError
 from znoded.zab_raft.errors import CheckpointFailed
-from znoded.zab_raft.peers.snapshot_send import ChunkReader
+from znoded.zab_raft.peers.snapshot_send import ChunkReader, SnapshotSource
 from znoded.zab_raft.peers.snapshot_wire import FRAME_LENGTH_BYTES, decode_chunk
-from znoded.zab_raft.storage.checkpoint import CheckpointSource
 
 Items = list[tuple[bytes, bytes]]
+
+
+class CheckpointView(SnapshotSource, Protocol):
+    """An open read view of a checkpoint: a `CheckpointSource`, which explains the methods, or a part of one."""
+
+    path: str
+
+    def used_bytes(self) -> int: ...
+
+    def on_release_request(self, release: Callable[[int], None]) -> None: ...
 
 
 class SpoolingSource:
     """Owns and reads the checkpoint view `source`, or a temporary copy once the view hinders writes. Thread-safe."""
 
-    def __init__(self, source: CheckpointSource) -> None:
+    def __init__(self, source: CheckpointView) -> None:
         self.index, self.term = source.index, source.term
         self.is_open = True
         self._source = source
@@ -99,7 +109,7 @@ class SpoolingSource:
 class _Spool:
     """A temporary file with the part of a checkpoint that a slow reader has yet to read. It has checksums."""
 
-    def __init__(self, source: CheckpointSource, after: tuple[bytes, bytes], folder: str) -> None:
+    def __init__(self, source: CheckpointView, after: tuple[bytes, bytes], folder: str) -> None:
         self._ends: list[tuple[bytes, bytes]] = []  # the last table and key of each chunk
         self._offsets = [0]
         self._loaded: tuple[int, Items] = -1, []
