@@ -36,6 +36,16 @@ def nodes(store: Checkpoint) -> dict[bytes, bytes]:
         return dict(read_table(b"nodes"))
 
 
+@pytest.mark.skipif(not os.path.exists("/proc/self/smaps"), reason="needs Linux")
+def test_a_verification_leaves_the_file_out_of_resident_memory(store: Checkpoint, quick_path: Path) -> None:
+    store.write({b"large": {b"key": bytes(8 << 20)}}, 8, 2)
+    store.source().close()
+    mapped = re.escape(str((quick_path / "data.mdb").resolve()))
+    (resident_kb,) = re.findall(rf"{mapped}\n.*?^Rss: +(\d+)", Path("/proc/self/smaps").read_text(), re.S | re.M)
+    assert int(resident_kb) < 1024
+    assert store.get(b"large", b"key") == bytes(8 << 20)
+
+
 @pytest.mark.parametrize("table", [b"nodes", b"long keys of nodes", b"digests", b"position"])
 def test_flipped_bit_reaches_no_snapshot_and_no_backup(store: Checkpoint, tmp_path: Path, table: bytes) -> None:
     store.source().close()

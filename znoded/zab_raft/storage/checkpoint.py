@@ -35,6 +35,7 @@ from znoded.zab_raft.storage.increment import (
     yield_gil,
 )
 from znoded.zab_raft.storage.lmdb_engines import DAMAGE_ERRORS, engine_of, open_environment, table_names
+from znoded.zab_raft.storage.mapped_pages import release_mapped_pages
 from znoded.zab_raft.storage.table_digests import (
     DIGESTS_TABLE,
     POSITION_KEY,
@@ -407,6 +408,7 @@ class Checkpoint:
                 on_error.pop_all()
         except (lmdb.Error, DigestDiffers) as error:
             raise self._failure("cannot be read", error) from error
+        release_mapped_pages(self.files.locate(self._data_path))  # or the whole history would count as resident
         self._sources.add(source)
         return source
 
