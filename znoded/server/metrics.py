@@ -166,6 +166,10 @@ class TreeMetrics:
         yield gauge("feature_level", int(tree.level), "", "The feature level of the cluster", PARENT)
         yield gauge("history_bytes", tree.history.log.size_bytes, "bytes", "Size of the history", PARENT)
         yield gauge("history_oldest_revision", tree.history.oldest, "revision", "The oldest that can be read", PARENT)
+        yield gauge("history_limit_bytes", tree.options.history_bytes, "bytes", "history.bytes in force", PARENT)
+        if since_ms := tree.history.log.dropped_time_ms or tree.time_ms:
+            text = "The time back to which the history reaches"
+            yield gauge("history_oldest_timestamp_seconds", -(-since_ms // 1000), "seconds since 1970", text, PARENT)
 
     @property
     def data_bytes(self) -> int:

@@ -1,6 +1,7 @@
 """The verdict, the exit status and the numbers of `znoded status`, for each state of a cluster."""
 
 import json
+import time
 
 import pytest
 
@@ -65,6 +66,25 @@ def test_totals_are_the_leaders_and_each_row_is_its_members(scripted):
     assert numbers(text.splitlines()[1]) == [402, 502, 602, 160, 800, 20, 270, 900, 30, 3]
     assert [row[2] for row in rows(text)] == ["follower", "leader", "observer"]
     assert numbers(" ".join(rows(text)[2][3:])) == [103, 13, 203, 303, 2, 5, 9, 42, 0, 9, 3]
+
+
+def history(age_s, size_bytes):
+    since = {"history_oldest_timestamp_seconds": int(time.time()) - age_s, "history_oldest_revision": size_bytes // 10}
+    return {"metrics": since | {"history_bytes": size_bytes, "history_limit_bytes": 1000}}
+
+
+def test_the_history_is_that_of_the_member_that_reaches_back_least(scripted):
+    week, full, of_0_10 = history(7 * 86_400, 120), history(3 * 3_600, 998), {"metrics": {"history_bytes": 5}}
+    scripted.routes["/cluster"] = cluster(m1=week, m2=week, m3=week)
+    assert "history of 7d (12% of history.bytes)" in scripted.znoded.ok("status")
+    scripted.routes["/cluster"] = cluster(m1=of_0_10, m2=week, m3=full)
+    assert "history of 3h (100% of history.bytes)" in scripted.znoded.ok("status")
+    report = scripted.znoded.json("status")
+    assert report.items() >= full["metrics"].items()
+    assert report["members"][1].items() >= week["metrics"].items()
+    scripted.routes["/cluster"] = cluster(m1=of_0_10, m2=of_0_10, m3=of_0_10)
+    assert "history" not in scripted.znoded.ok("status")
+    assert scripted.znoded.json("status")["history_oldest_timestamp_seconds"] is None
 
 
 @pytest.mark.parametrize(

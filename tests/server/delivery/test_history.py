@@ -218,6 +218,11 @@ def test_the_words_tell_how_much_is_kept(away: tuple[ServerHarness, int]) -> Non
     history = server.member.tree.history
     assert int(lines["zk_history_bytes"]) == history.log.size_bytes > 100_000
     assert int(lines["zk_history_oldest_revision"]) == history.oldest
+    assert int(lines["zk_history_limit_bytes"]) == server.member.config.history.bytes
+    server.member.tree.history.log.dropped_time_ms = 5_001
+    assert {each.name: each.value for each in server.member.words.server.metrics()}[
+        "history_oldest_timestamp_seconds"
+    ] == 6, "rounded up, so that --at takes it"
 
 
 # ---- what they are told of, and what not

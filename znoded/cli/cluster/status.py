@@ -84,6 +84,7 @@ HEADINGS = (
 PROXY_HEADINGS = ("PROXY", "ADDRESS", "UPSTREAM", "CLIENTS", "LAG MS", "VERSION")
 CELL_HEADINGS = ("CELL", "UPSTREAM", "CLIENTS", "TENANTS", "ZNODES", "HEALTH")
 _MEMORY = ("tree_memory_bytes", "tree_memory_limit_bytes", "tree_memory_limit_member")
+_HISTORY = ("history_oldest_timestamp_seconds", "history_oldest_revision", "history_bytes", "history_limit_bytes")
 _TOTALS = {"znodes": "znode_count", "sessions": "global_sessions", "ephemerals": "ephemerals_count"}
 
 
@@ -124,6 +125,7 @@ def status(connection: Connection, strict: bool, as_json: bool) -> int:
     totals = {name: source.count(key) for name, key in _TOTALS.items()}
     sizes = {key: source.count(key) for key in ("keyspace_bytes", "keyspace_limit_bytes")}
     memory = {key: source.count(key) for key in _MEMORY}
+    shortest = max([source, *view.members], key=_history_shortness)
     has_backpressure = any(member.count("backpressure") for member in view.members)
     upgrade = upgrade_state(view)
     if as_json:
@@ -141,7 +143,7 @@ def status(connection: Connection, strict: bool, as_json: bool) -> int:
         }
         servers = {"members": list(map(_fields, view.members)), "proxies": list(map(_proxy_fields, proxies))}
         servers |= {"cells": list(map(_cell_fields, cells))} if cells else {}
-        print_json({**head, **totals, **sizes, **memory, **servers})
+        print_json({**head, **totals, **sizes, **memory, **_history_fields(shortest), **servers})
         return exit_status
     headline = _cells_headline(view.members[0], cells, is_healthy) if cells else _headline(view, is_healthy)
     if warnings and is_healthy:
@@ -152,7 +154,7 @@ def status(connection: Connection, strict: bool, as_json: bool) -> int:
         _print_reasons((cell["name"], cell["fault"]) for cell in cells)
     else:
         level = [f"feature level {upgrade.level} ({upgrade.phase})"] if upgrade.phase else []
-        _print_cluster(view, totals, [*_sizes(source), *level])
+        _print_cluster(view, totals, [*_sizes(source), *_history_reach(shortest), *level])
     if proxies:
         _print_proxies(proxies)
     for each in view.members:
@@ -259,6 +261,23 @@ def _sizes(source: MemberView) -> Iterator[str]:
             yield f"{name} {decimal(size)} of {decimal(limit)} ({size / limit:.0%})" + (setter and f" at {setter}")
         elif size is not None:
             yield f"{name} {decimal(size)}"
+
+
+def _history_shortness(member: MemberView) -> tuple[bool, int]:
+    """Rank a server by how late its history begins. Proxies come last, since they keep less on purpose."""
+    return not member.is_proxy, member.count("history_oldest_timestamp_seconds") or 0
+
+
+def _history_reach(member: MemberView) -> Iterator[str]:
+    """Yield how far back a server's history reaches, and how full it is. Yield nothing if the server does not say."""
+    since_s, _, size, limit = map(member.count, _HISTORY)
+    if since_s and size is not None and limit:
+        reach = rough_duration(max(math.ceil(time.time()) - since_s, 0))
+        yield f"history of {reach} ({size / limit:.0%} of history.bytes)"
+
+
+def _history_fields(member: MemberView) -> dict[str, int | None]:
+    return {key: member.count(key) for key in _HISTORY}
 
 
 def _print_cluster(view: ClusterView, totals: dict[str, int | None], sizes: Iterable[str]) -> None:
@@ -437,6 +456,7 @@ def _fields(member: MemberView) -> dict[str, object]:
         "problem": member.problem or None,
         "note": member.note or None,
         "unfit": member.unfit or None,
+        **_history_fields(member),
         "zone": member.zone or None,
         "priority": member.priority,
     }
