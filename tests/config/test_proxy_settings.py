@@ -20,6 +20,7 @@ from znoded.config.reach import OPEN, PortAccess, Reach
 pytestmark = pytest.mark.usefixtures("workdir")
 UPSTREAM = {"proxy.upstream": ["a:1"]}
 DEFAULTS = UPSTREAM | {"limits.connections": 0, "client.drain_ms": "10s", "history.bytes": "64MiB"}
+DEFAULTS |= {"history.retention_ms": "1h"}
 OTHER_DIGEST = f"other-{SUPER_DIGEST}"
 #: Each inherited key, with a value for the cluster and one for the proxy.
 VALUES = {

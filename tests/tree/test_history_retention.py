@@ -66,3 +66,19 @@ def test_a_checkpoint_that_has_expired_changes_does_not_bring_them_back():
     log = tree.raw.history.log
     log.load(checkpoint.read, tree.raw.zxid)
     assert (log.oldest, log.size_bytes) == (tree.raw.zxid, 0)
+
+
+def test_while_nothing_is_due_no_block_is_read_again():
+    tree, client, checkpoint = kept(retention_ms=RETENTION_MS)
+    client.create(b"/a", bytes(1_000_000))
+    for _ in range(3):
+        tree.now_ms += 1_000
+        client.set(b"/a", bytes(1_000_000))
+    store(tree, checkpoint)
+    history, reads = tree.raw.history, []
+    history.expire(tree.now_ms, tree.raw.zxid)
+    history.log.read_stored = lambda *where: reads.append(where) or checkpoint.read_stored(*where)
+    history.expire(tree.now_ms + 1_000, tree.raw.zxid)
+    assert not reads
+    history.expire(tree.now_ms + RETENTION_MS, tree.raw.zxid)
+    assert history.oldest == tree.raw.zxid - 1

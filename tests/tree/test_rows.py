@@ -56,6 +56,14 @@ def test_history_beyond_the_proxys_limit_is_left_out():
     assert state(copy) == state(raw, copy.history.oldest)
 
 
+def test_history_from_before_the_proxys_retention_is_left_out():
+    raw = busy(1500)[0].raw
+    for age_ms in range(0, 1000, 100):
+        copy = loaded(copy_rows(raw, MIB, raw.time_ms - age_ms))
+        assert raw.time_ms - age_ms - 300 < copy.history.oldest_time_ms() <= raw.time_ms - age_ms
+        assert state(copy) == state(raw, copy.history.oldest)
+
+
 def test_history_that_is_dropped_meanwhile_is_left_out():
     tree, _, checkpoint = busy()
     rows = copy_rows(tree.raw, MIB)

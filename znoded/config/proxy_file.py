@@ -7,15 +7,16 @@ from typing import NamedTuple
 
 from znoded.config.fields import OnProxy, declared_as
 from znoded.config.loading import ConfigError, parse, read_toml
-from znoded.config.schema import MIB, Config
+from znoded.config.schema import HOUR_MS, MIB, Config, HistoryConfig
 from znoded.config.values import Problem
 
-#: A proxy's default history size. It is lower than a member's, because a proxy keeps all its history in memory.
-HISTORY_BYTES = 64 * MIB
+#: A proxy's default history. It is shorter than a member's, because a proxy keeps all its history in memory.
+PROXY_HISTORY = HistoryConfig(retention_ms=HOUR_MS, bytes=64 * MIB)
 DEFAULTS: Mapping[str, object] = {
     "limits.connections": 0,  # limited only by the open file limit
     "client.drain_ms": 10_000,
-    "history.bytes": HISTORY_BYTES,
+    "history.retention_ms": PROXY_HISTORY.retention_ms,
+    "history.bytes": PROXY_HISTORY.bytes,
 }
 
 
@@ -46,6 +47,11 @@ def parse_proxy(table: Mapping[str, object], overrides: Mapping[str, object], so
     ignored = [key for key in declared_as(Config, OnProxy.IGNORED) if key in own_keys]
     notes = [f"a proxy ignores these settings of members: {', '.join(ignored)}"] if ignored else []
     return ProxyFile(config, own_keys, notes)
+
+
+def history_in_memory(history: HistoryConfig) -> HistoryConfig:
+    """Limit a server's history settings to a proxy's defaults, for its workers or for its own time as a proxy."""
+    return HistoryConfig(min(history.retention_ms, PROXY_HISTORY.retention_ms), min(history.bytes, PROXY_HISTORY.bytes))
 
 
 def _dotted_keys(table: Mapping[str, object]) -> Iterator[str]:

@@ -232,7 +232,7 @@ class LoggingConfig:
 class HistoryConfig:
     """Retention of the change history: changes are kept for `retention_ms`, up to a total size of `bytes`."""
 
-    retention_ms: int = key(values.integer(1_000, 7 * 24 * HOUR_MS, "ms"), HOUR_MS)
+    retention_ms: int = key(values.integer(1_000, 7 * 24 * HOUR_MS, "ms"), 7 * 24 * HOUR_MS)
     bytes: int = key(values.integer(MIB, 4096 * MIB, "bytes"), 256 * MIB)
 
 

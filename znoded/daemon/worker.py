@@ -24,7 +24,7 @@ from znoded.access.operator import follow_token
 from znoded.access.revocation_files import follow_lists
 from znoded.config import Config
 from znoded.config.memory import process_count
-from znoded.config.proxy_file import HISTORY_BYTES
+from znoded.config.proxy_file import history_in_memory
 from znoded.daemon.cells import assemble_cells
 from znoded.daemon.front_end import FrontEnd, stop_all
 from znoded.daemon.proxy import Proxy, assemble_proxy
@@ -247,7 +247,7 @@ def _as_worker(config: Config) -> Config:
         client=replace(config.client, workers=0),
         api=replace(config.api, listen=None),
         proxy=replace(config.proxy, upstream=(PARENT,), listen=None),
-        history=replace(config.history, bytes=min(config.history.bytes, HISTORY_BYTES)),
+        history=history_in_memory(config.history),
         migrate=None,
     )
 

@@ -12,7 +12,7 @@ from dataclasses import replace
 from znoded.access.requirements import why_not_anonymous_proxy
 from znoded.common.addresses import host_of, is_loopback
 from znoded.config import Config
-from znoded.config.proxy_file import HISTORY_BYTES
+from znoded.config.proxy_file import history_in_memory
 from znoded.net.reactor.interface import Reactor
 from znoded.net.reactor.periodic import Periodic
 from znoded.proxy.link import route_of
@@ -33,7 +33,7 @@ def as_proxy(config: Config) -> Config:
     return replace(
         config,
         proxy=replace(config.proxy, upstream=_others(config), zone=config.zone),
-        history=replace(config.history, bytes=min(config.history.bytes, HISTORY_BYTES)),
+        history=history_in_memory(config.history),
         migrate=None,
     )
 

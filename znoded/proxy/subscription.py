@@ -43,8 +43,9 @@ class Subscription:
         assert link.welcome is not None
         self.link, self.accepts_writes = link, link.welcome.writable
         cluster = b"" if self._copy.has_diverged else bytes.fromhex(self._copy.cluster)
-        record = wire.SUBSCRIBE.pack(cluster, *self._copy.position, self._tree.options.history_bytes)
-        link.send(wire.encode(Kind.SUBSCRIBE, record))
+        options = self._tree.options
+        record = wire.SUBSCRIBE.pack(cluster, *self._copy.position, options.history_bytes)
+        link.send(wire.encode(Kind.SUBSCRIBE, record + LONG.pack(options.history_retention_ms)))
 
     def leave(self, *, is_moving: bool = False) -> Link | None:
         """Stop following the upstream, and return its link, if any, for the caller to close.

@@ -25,7 +25,7 @@ class Ages:
 
     def __init__(self, zxid: int, now_ms: int, skew_ms: int) -> None:
         self.recovered_zxid = zxid
-        self._skew_ms = skew_ms
+        self.skew_ms = skew_ms
         self._zxids = [zxid]
         self._times_ms = [now_ms]
 
@@ -46,7 +46,7 @@ class Ages:
         """Return whether the change at `zxid`, stamped `time_ms`, is known to be over `age_ms` old."""
         if zxid <= self.newest_older_than(age_ms, now_ms):
             return True
-        return zxid <= self.recovered_zxid and wall_ms - time_ms > age_ms + self._skew_ms
+        return zxid <= self.recovered_zxid and wall_ms - time_ms > age_ms + self.skew_ms
 
     def _thin_out(self, now_ms: int) -> None:
         """Drop old (zxid, time) samples to save memory. Ages may then be too low by up to the fraction `PRECISION`."""

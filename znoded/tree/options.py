@@ -60,7 +60,7 @@ class TreeOptions:
     x509_ids: bool = _replicated(False, X509.enabled_by)
     #: Not replicated: how much history this process keeps.
     history_bytes: int = 256 * 1024 * 1024
-    history_retention_ms: int = 3_600_000
+    history_retention_ms: int = 7 * 24 * 3_600_000
     #: The memory for history that awaits a checkpoint. It may also use the free part of the tree's `capacity_bytes`.
     history_memory_bytes: int = 192 * 1024 * 1024
     capacity_bytes: int = 0

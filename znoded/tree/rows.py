@@ -24,8 +24,11 @@ _SESSION_FIELDS = attrgetter("id", "password", "timeout_ms", "attach", "sequence
 _WHOLE = slice(None)
 
 
-def copy_rows(tree: Tree, history_bytes: int) -> Iterator[Row]:
-    """Return a snapshot of the tree as rows for `Tree.load`, with about `history_bytes` of the newest history."""
+def copy_rows(tree: Tree, history_bytes: int, since_ms: int = 0) -> Iterator[Row]:
+    """Return a snapshot of the tree as rows for `Tree.load`.
+
+    It has about `history_bytes` of the newest history, and little from before the wall clock time `since_ms`.
+    """
     sessions = list(map(_SESSION_FIELDS, tree.sessions.values()))
     return chain(
         zip(repeat(tables.NODES), list(tree.nodes), list(tree.nodes.values())),
@@ -34,7 +37,7 @@ def copy_rows(tree: Tree, history_bytes: int) -> Iterator[Row]:
         _encoded(tables.KINDS, dict(tree.kinds), LONG.pack),
         ((tables.SESSIONS, LONG.pack(each[0]), tables.SESSION.pack(*each[2:]) + each[1]) for each in sessions),
         [(tables.META, key, value) for key, value in tables.meta_of(tree).items() if value is not None],
-        _history_rows(tree, history_bytes),
+        _history_rows(tree, history_bytes, since_ms),
     )
 
 
@@ -42,7 +45,7 @@ def _encoded(table: bytes, values: Mapping[bytes, V], encode: Callable[[V], byte
     return ((table, key, encode(value)) for key, value in values.items())
 
 
-def _history_rows(tree: Tree, limit_bytes: int) -> Iterator[Row]:
+def _history_rows(tree: Tree, limit_bytes: int, since_ms: int) -> Iterator[Row]:
     """Return about `limit_bytes` of the newest history of znode changes, as rows for a proxy's snapshot.
 
     The rows are read lazily, newest first. If old history is dropped meanwhile, the proxy just gets less of it.
@@ -54,14 +57,15 @@ def _history_rows(tree: Tree, limit_bytes: int) -> Iterator[Row]:
         remaining_bytes = limit_bytes
         while blocks:
             block = blocks.pop()
-            if remaining_bytes < 0:
+            if remaining_bytes < 0 or block.last_time_ms < since_ms:
                 yield from _history_begins_after(block, oldest)
                 return
             remaining_bytes -= block.size_bytes
             yield TAIL, block.key, block.data
         for segment in reversed(segments):
             remaining_bytes -= segment.size_bytes
-            stored = history.log.read_stored(BLOCKS, segment.key, _WHOLE) if remaining_bytes >= 0 else None
+            is_wanted = remaining_bytes >= 0 and segment.last_time_ms >= since_ms
+            stored = history.log.read_stored(BLOCKS, segment.key, _WHOLE) if is_wanted else None
             directory = stored and history.log.read_stored(DIRECTORIES, segment.key, _WHOLE)
             if not stored or not directory:
                 yield from _history_begins_after(segment, oldest)

@@ -35,6 +35,7 @@ def test_a_number_is_a_revision(text):
         (5400, "1h30m|1.5h|1 hour 30 minutes ago|90 min ago"),
         (3600, "an hour ago|1hr|1H"),
         (172_800, "2d|2 days ago"),
+        (561_600, "6d12h|6.5d|6 days 12 hours ago"),
         (0, "now|0s"),
     ],
 )

@@ -123,6 +123,18 @@ def test_a_quiet_listener_catches_up_from_the_history_that_has_dropped_its_last_
     assert scene.replayed() == 1  # events derived from the state would name the parent too
 
 
+def test_a_member_renews_receipts_in_time_for_the_shorter_history_of_a_proxy(monkeypatch):
+    scene = QuietScene(monkeypatch, {"history.retention_ms": "7d"})
+    tree = scene.server.member.tree
+    for _ in range(2):
+        scene.run(1, b"x")
+        changed_zxid = tree.history.log.last_revision
+        for _ in range(150):  # ten minutes
+            scene.writer.send(ping())
+            scene.pings(1, 4000)
+        assert tree.receipts[scene.listener.session_id] >= changed_zxid
+
+
 @pytest.mark.parametrize(("missed", "pings"), [([], 0), ([b"/quiet/a"], 1)])
 def test_after_a_reconnect_renewals_wait_for_all_watches_and_replayed_events(monkeypatch, missed, pings):
     scene = QuietScene(monkeypatch)

@@ -12,7 +12,7 @@ import click
 
 from znoded.common.units import duration_ms
 
-FORMS = "a revision (1234, 0x4d2), a time (14:05, '2026-03-01 14:05:30', 2026-03-01T13:05:30Z) or an age (90s, 10m)"
+FORMS = "a revision (1234, 0x4d2), a time (14:05, '2026-03-01 14:05:30', 2026-03-01T13:05:30Z) or an age (10m, 3d)"
 MAX_LONG = (1 << 63) - 1
 _UNITS = {"s": "seconds?|secs", "m": "minutes?|mins", "h": "hours?|hrs?", "d": "days?"}
 _TIME_OF_DAY = r"(?:(today|yesterday) (?:at )?)?(\d{1,2})((?::\d\d){1,2}(?:[.,]\d+)?)? ?([ap]m)? ?(z|[+-][\d:]+)?"

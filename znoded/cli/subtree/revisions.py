@@ -62,7 +62,8 @@ def revision_at(admin: AdminClient, moment: Moment) -> Iterator[int]:
 
 def _time_and_age(time_ms: int, now_ms: int) -> str:
     minutes, seconds = divmod(max(now_ms - time_ms, 0) // 1000, 60)
-    age = f"{minutes // 60}h{minutes % 60}m{seconds}s".removeprefix("0h").removeprefix("0m")
+    days, hours = divmod(minutes // 60, 24)
+    age = f"{days}d{hours}h{minutes % 60}m{seconds}s".removeprefix("0d").removeprefix("0h").removeprefix("0m")
     return f"{_in_both_zones(time_ms)}, {age} ago"
 
 

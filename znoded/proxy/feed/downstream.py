@@ -11,6 +11,7 @@ from typing import TYPE_CHECKING
 from twisted.logger import Logger
 
 from znoded.config.inherited import CAS, settings_of
+from znoded.config.proxy_file import PROXY_HISTORY
 from znoded.config.schema import MAX_CLUSTER_COMMAND_BYTES, MAX_FRAME_BYTES, MIB
 from znoded.jute.ops import Op
 from znoded.jute.primitives import LONG, JuteError, Reader
@@ -234,7 +235,7 @@ class Downstream:
         self.is_welcomed = True
         self.send_now(wire.encode_welcome(welcome))
 
-    def _subscribe(self, position: Position | None, history_bytes: int) -> None:
+    def _subscribe(self, position: Position | None, history_bytes: int, retention_ms: int) -> None:
         feed = self._feed
         batches = None if position is None else feed.backlog.after(position)
         if batches is None and not feed.may_send_snapshot():
@@ -249,7 +250,7 @@ class Downstream:
             return
         feed.snapshot_count += 1
         log.info("sending a snapshot to proxy {name}", name=self.name)
-        self._rows = copy_rows(self._state.tree, history_bytes)
+        self._rows = copy_rows(self._state.tree, history_bytes, wall_ms() - retention_ms)
         self.send_now(wire.encode(Kind.SNAPSHOT, LONG.pack(feed.backlog.newest.checksum)))
         for _ in range(ROWS_FRAMES_IN_FLIGHT):
             self._send_rows()
@@ -343,11 +344,12 @@ class Downstream:
         A proxy may be ahead of a lagging follower. One that is still ahead afterwards has diverged: it gets a snapshot.
         """
         cluster, index, checksum, history_bytes = reader.unpack(wire.SUBSCRIBE)
+        retention_ms = reader.long() if reader.remaining else PROXY_HISTORY.retention_ms
         self._got_subscribe = True
         if index and not any(cluster):
             self._feed.diverged_proxies += 1
         position = Position(index, checksum) if cluster.hex() == self._feed.backend.cluster_id else None
-        self._when_confirmed(partial(self._subscribe, position, history_bytes))
+        self._when_confirmed(partial(self._subscribe, position, history_bytes, retention_ms))
 
     def _read_confirmed(self, number: int, is_confirmed: bool) -> None:
         if is_confirmed:

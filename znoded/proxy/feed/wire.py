@@ -46,6 +46,7 @@ HEALTH = Struct(">BI?")
 #: A CONFIRMED with this number confirms no read: it says that the proxy's frame is still arriving.
 NO_READ = 0
 #: The cluster id, zero for a new or diverged copy; the `Position`; how many bytes of history the proxy keeps.
+#: A long follows: for how many ms it keeps them. Release 0.10 neither sends nor reads that.
 SUBSCRIBE = Struct(">16sqqq")
 #: The request number, the attach (the session's ownership token) and the session timeout in ms.
 OPEN = Struct(">qqi")

@@ -20,6 +20,7 @@ from collections.abc import Iterable
 from typing import TYPE_CHECKING, NamedTuple
 
 from znoded.common.feature_level import Level
+from znoded.config.proxy_file import PROXY_HISTORY
 from znoded.net.reactor.interface import Reactor, wall_ms
 from znoded.server.availability import Availability
 from znoded.server.backend import Backend
@@ -39,7 +40,8 @@ BATCH_S = 0.1
 MAX_BATCH_RECEIPTS = 4096
 #: Receipts are renewed whenever the history has advanced by this fraction of its retention time or size limit.
 RENEWAL_SHARE = 1 / 8
-#: Receipts are also renewed after this many bytes of history: a client may reconnect to a proxy, which keeps less.
+#: The longest time and the most history between renewals: a client may reconnect to a proxy, which keeps less.
+MAX_RENEWAL_MS = PROXY_HISTORY.retention_ms * RENEWAL_SHARE
 MAX_RENEWAL_BYTES = 4 << 20
 
 
@@ -173,7 +175,7 @@ class Receipts:
         this several times a second. Nothing is proposed unless a znode has changed, so an idle cluster stays idle.
         """
         tree, history, now_ms = self._tree, self._tree.history.log, self._state.monotonic_ms()
-        step_ms = tree.options.history_retention_ms * RENEWAL_SHARE
+        step_ms = min(tree.options.history_retention_ms * RENEWAL_SHARE, MAX_RENEWAL_MS)
         step_bytes = min(tree.options.history_bytes * RENEWAL_SHARE, MAX_RENEWAL_BYTES)
         if now_ms - self._renewed_ms < step_ms and history.packed_bytes - self._renewed_bytes < step_bytes:
             return

@@ -98,10 +98,14 @@ class Housekeeping:
         now_ms = state.monotonic_ms()
         ages.sample(state.tree.zxid, now_ms)
         aged = ages.newest_older_than(state.config.history.retention_ms, now_ms)
-        if self._backend.standalone:
-            aged = max(aged, ages.recovered_zxid)
         state.tree.history.expire(max(wall_ms(), state.tree.time_ms), aged)
+        # Otherwise a server that restarts more often than the retention would never drop a change for its age.
+        state.tree.history.expire(self._cautious_wall_ms(now_ms) - ages.skew_ms, ages.recovered_zxid)
         self._receipts.renew()
+
+    def _cautious_wall_ms(self, now_ms: int) -> int:
+        """Return the wall clock's time, less whatever it was set forward since startup. `now_ms` is monotonic."""
+        return min(wall_ms(), now_ms + self._wall_offset_ms)
 
     def _sweep(self) -> None:
         """Start a round of deleting expired container and TTL znodes, if this member leads and no round is running."""
@@ -117,7 +121,7 @@ class Housekeeping:
         if not self._availability.ends_sessions:
             return
         now_ms = self._state.monotonic_ms()
-        is_older = partial(self._ages.is_older, now_ms, min(wall_ms(), now_ms + self._wall_offset_ms))
+        is_older = partial(self._ages.is_older, now_ms, self._cautious_wall_ms(now_ms))
         found = sweep_candidates(self._state.tree, reversed(unseen[-SWEEP_STEP_NODES:]), is_older)
         del unseen[-SWEEP_STEP_NODES:]
         if self._propose_sweeps(found[:limit]) and unseen and len(found) < limit:

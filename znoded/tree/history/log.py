@@ -108,6 +108,8 @@ class HistoryLog:
         self.oldest = oldest
         #: An upper bound on the time of the dropped changes; 0 if unknown.
         self.dropped_time_ms = 0
+        #: The revision and time at which `expire` last stopped. It reads no block again until that change is due.
+        self._first_kept = oldest, 0
         #: The total size of the blocks and directories, in memory and in the checkpoint.
         self.size_bytes = 0
         self._untaken_bytes = 0  # the memory of the blocks that `take` has not returned yet
@@ -280,13 +282,17 @@ class HistoryLog:
 
         while (last := self._oldest_end()) is not None and is_expired(last.last_revision, last.last_time_ms):
             self._drop_oldest()
+        may_expire = self._first_kept[0] <= self.oldest or is_expired(*self._first_kept)
         changes = (
             (block.revisions[index], block.time_ms(index))
-            for block in (self.blocks_after(self.oldest) if self.oldest < aged_revision else ())
+            for block in (self.blocks_after(self.oldest) if may_expire and self.oldest < aged_revision else ())
             for index in range(block.first_after(self.oldest), len(block.kinds))
         )
-        for revision, time_ms in takewhile(lambda change: is_expired(*change), changes):
-            self.oldest, self.dropped_time_ms = revision, time_ms
+        for change in changes:
+            if not is_expired(*change):
+                self._first_kept = change
+                break
+            self.oldest, self.dropped_time_ms = change
         self._seal_dropped()
 
     def _seal_dropped(self) -> bool:
