@@ -57,7 +57,8 @@ class Level(IntEnum):
     #: of the HTTP API's contenders begin with their number; peers send fields and codes.
     ACCESS = 7
     #: znoded 0.11: a znode that the HTTP API creates without an ACL inherits its parent's; a used-up sequence counter
-    #: gives its last number to one ephemeral child at a time; a lock's persistent child does not cancel its lock-delay.
+    #: gives its last number to one ephemeral child at a time; a lock's persistent child does not cancel its lock-delay;
+    #: the history records why a session ended.
     INHERITED_ACLS = 8
 
 

@@ -7,8 +7,10 @@ A client's request is stored as it was sent, without its header. The op is a `Co
 server itself proposes three of ZooKeeper's ops, with these records:
 
     createSession     int timeout_ms, buffer password or null (then derived from the cluster's secret)
-    closeSession      long term (an expiry; refused if the session's connection or the Raft term has changed since)
+    closeSession      long term, an `Ending` (an expiry; refused if the session's connection or the term has changed)
     deleteContainer   ustring path, long mzxid, long pzxid; refused unless the znode still has these zxids
+
+The record of a client's closeSession is an `Ending` that its server adds. In older logs, both kinds lack it.
 """
 
 from __future__ import annotations
@@ -137,10 +139,14 @@ def _read_identity(reader: Reader) -> Identity:
     return reader.ustring() or b"", reader.ustring() or b""
 
 
+def read_identities(reader: Reader) -> tuple[Identity, ...]:
+    """Read the result of `encode_identities`. Raises JuteError."""
+    return tuple(reader.vector(_read_identity, min_item_bytes=8) or ())
+
+
 def decode_identities(identities: bytes) -> tuple[Identity, ...]:
     """Decode the result of `encode_identities`. Empty input means no identities. Raises JuteError."""
-    decoded = Reader(identities).vector(_read_identity, min_item_bytes=8) if identities else None
-    return indexed_identities(tuple(decoded or ()))
+    return indexed_identities(read_identities(Reader(identities)) if identities else ())
 
 
 def cached_by_identities(function: Callable[[bytes], T]) -> Callable[[bytes], T]:

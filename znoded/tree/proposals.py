@@ -6,8 +6,9 @@ from znoded import __version__
 from znoded.common.feature_level import Level
 from znoded.jute.errors import ErrorCode
 from znoded.jute.ops import Op
-from znoded.jute.primitives import Reader, encode_buffer, encode_int, encode_long, encode_ustring
+from znoded.jute.primitives import LONG, Reader, encode_buffer, encode_int, encode_long, encode_ustring
 from znoded.tree.commands import ATTACH, EXPIRY_SEQUENCE, HEAD, Command, encode_command
+from znoded.tree.history.endings import Ending, ending_in
 from znoded.tree.keyspace import UNSET
 from znoded.tree.options import TreeOptions
 
@@ -23,18 +24,25 @@ def attach_session(time_ms: int, session: int, attach: int, timeout_ms: int) -> 
     return encode_command(time_ms, session, attach, 0, ATTACH, b"", encode_int(timeout_ms))
 
 
-def close_unconnected(time_ms: int, session: int, attach: int, sequence: int) -> bytes:
+def close_unconnected(time_ms: int, session: int, attach: int, sequence: int, ending: Ending = Ending()) -> bytes:
     """Build the command that closes a session from outside its client's connection, as the HTTP API does.
 
     `attach` identifies the session's latest connection, and `sequence` is the number of its next command. The close is
     refused if another command of the session is applied before it.
     """
-    return encode_command(time_ms, session, attach, sequence, Op.CLOSE_SESSION, b"", b"")
+    record = ending._replace(identities=b"").encode()
+    return encode_command(time_ms, session, attach, sequence, Op.CLOSE_SESSION, ending.identities, record)
 
 
-def expire_session(time_ms: int, session: int, attach: int, term: int) -> bytes:
+def expire_session(time_ms: int, session: int, attach: int, term: int, ending: Ending = Ending()) -> bytes:
     """Build the command that expires a session. It is refused if the client reconnects or the leader changes first."""
-    return encode_command(time_ms, session, attach, EXPIRY_SEQUENCE, Op.CLOSE_SESSION, b"", encode_long(term))
+    record = encode_long(term) + ending.encode()
+    return encode_command(time_ms, session, attach, EXPIRY_SEQUENCE, Op.CLOSE_SESSION, b"", record)
+
+
+def ending_of_expiry(command: bytes) -> Ending:
+    """Return what the command of an expiry tells of its cause and its client."""
+    return ending_in(command[HEAD.size + LONG.size :])
 
 
 def commit_probe(time_ms: int) -> bytes:

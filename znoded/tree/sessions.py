@@ -7,11 +7,14 @@ from collections.abc import Set
 from functools import lru_cache
 from typing import TYPE_CHECKING
 
+from znoded.common.feature_level import Level
 from znoded.jute.errors import ErrorCode, Refused
 from znoded.jute.primitives import LONG, Reader
 from znoded.tree import lock_delay
+from znoded.tree.commands import HEAD_BYTES
 from znoded.tree.delete import remove_node
-from znoded.tree.history.authors import Cause, encode_author, with_cause
+from znoded.tree.history.authors import Cause, encode_author, ending_author, with_cause
+from znoded.tree.history.endings import Reason, ending_in
 
 if TYPE_CHECKING:
     from znoded.tree.tree import Tree
@@ -41,6 +44,8 @@ MARK_BITS = 24
 SESSION_NUMBER_BITS = 56
 #: The member number in the attach of a connection to a proxy. No member has this number.
 AT_A_PROXY = 255
+#: The counter in the attach of a session that a server opens for itself. A client's counter begins at 1.
+_INTERNAL_COUNTER = 1 << 30
 
 
 @lru_cache(maxsize=256)
@@ -99,6 +104,16 @@ def next_attach(attach: int, member: int, mark: int) -> int:
     a restart is not mistaken for one of this process.
     """
     return ((attach >> MARK_BITS + MEMBER_BITS) + 1) << MARK_BITS + MEMBER_BITS | mark << MEMBER_BITS | member
+
+
+def internal_attach(member: int, mark: int) -> int:
+    """Return the attach of a server's internal sessions, by which every process knows them, even after a restart."""
+    return _INTERNAL_COUNTER << MARK_BITS + MEMBER_BITS | mark << MEMBER_BITS | member
+
+
+def is_internal(attach: int) -> bool:
+    """Return whether `attach` is that of a session which a server has opened for itself. It is never resumed."""
+    return attach >> MARK_BITS + MEMBER_BITS == _INTERNAL_COUNTER
 
 
 def attach_member(attach: int) -> int:
@@ -182,7 +197,11 @@ def attach_session(tree: Tree, session_id: int, attach: int, record: bytes) -> N
 
 def close_session(tree: Tree, session: Session, command: bytes, at: int) -> bytes:
     """Apply a client's closeSession, and return an empty reply. Unlike an expiry, it frees all locks at once."""
-    tree.author = with_cause(tree.author, Cause.CLOSE, session.id)
+    if session.ephemerals and tree.level >= Level.INHERITED_ACLS:
+        ending = ending_in(command[at:])._replace(reason=Reason.CLOSED, identities=command[HEAD_BYTES:at], ended_by="")
+        tree.author = ending_author(Cause.CLOSE, session.id, session.timeout_ms, ending)
+    else:
+        tree.author = with_cause(tree.author, Cause.CLOSE, session.id)
     end_session(tree, session)
     return b""
 
@@ -195,7 +214,10 @@ def expire_session(tree: Tree, session_id: int, attach: int, record: bytes) -> N
         raise Refused(ErrorCode.SESSION_EXPIRED)
     if term != tree.term or attach != session.attach:
         raise Refused(ErrorCode.SESSION_MOVED)
-    tree.author = encode_author(Cause.EXPIRY, session_id)
+    if session.ephemerals and tree.level >= Level.INHERITED_ACLS:
+        tree.author = ending_author(Cause.EXPIRY, session_id, session.timeout_ms, ending_in(record[LONG.size :]))
+    else:
+        tree.author = encode_author(Cause.EXPIRY, session_id)
     end_session(tree, session, lock_delay.to_keep(tree, session))
 
 

@@ -62,6 +62,8 @@ class TestInAChroot(Chrooted):
             client.create("/e", ephemeral=True)
         assert znoded.json("history", "/e", *operator)[0]["author"] | {"session": None} == {
             "cause": "close",
+            "reason": "closed",
+            "reason_text": "closed by its client",
             "session": None,
             "logins": ["digest:ann"],
             "address": "127.0.0.1",

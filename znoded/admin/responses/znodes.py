@@ -108,9 +108,14 @@ SUBTREE: Endpoint[SubtreePage] = Endpoint("GET", "/znode/subtree")
 
 
 class AuthorFields(TypedDict):
-    """Who or what made a change. Only operators get more than the `cause`."""
+    """Who or what made a change. Only operators get more than the `cause` and the reason."""
 
     cause: str
+    #: Why the session ended, as a code and in words, if the cause is `close` or `expiry`.
+    reason: NotRequired[str]
+    reason_text: NotRequired[str]
+    #: The operator who ended the session.
+    ended_by: NotRequired[str]
     session: NotRequired[str | None]
     logins: NotRequired[list[str]]
     address: NotRequired[str | None]

@@ -14,8 +14,9 @@ from znoded.admin.routes.znodes import acl_fields, known_identities, version_fie
 from znoded.api.reads import Reads, ZnodeReader, history_errors
 from znoded.net.http.errors import RouteError
 from znoded.net.reactor.interface import wall_ms
-from znoded.tree.history.authors import decode_author
+from znoded.tree.history.authors import Cause, decode_author
 from znoded.tree.history.block import ACL_CHANGED, CREATED, NOBODY, Block, ChangeKind, kept_acl
+from znoded.tree.history.endings import Ending, Reason
 from znoded.tree.history.history import Compacted, PastNode
 from znoded.tree.history.log import NEWEST
 from znoded.tree.history.rights import PastRights, Version
@@ -227,6 +228,11 @@ def author_fields(stored: bytes, is_operator: bool) -> AuthorFields | None:
     if author is None:
         return None
     fields: AuthorFields = {"cause": author.cause.name.lower()}
+    if author.cause in (Cause.CLOSE, Cause.EXPIRY):
+        ending = author.ending or Ending(Reason.CLOSED if author.cause is Cause.CLOSE else Reason.UNKNOWN)
+        fields |= {"reason": ending.reason.name.lower(), "reason_text": ending.reason.text}
+        if is_operator and ending.ended_by:
+            fields["ended_by"] = ending.ended_by
     if is_operator:
         session = session_text(author.session_id) if author.session_id else None
         fields |= {"session": session, "logins": author.logins, "address": author.address}

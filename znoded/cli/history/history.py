@@ -22,6 +22,7 @@ from znoded.admin.responses.znodes import (
 from znoded.cli.connection.admin_client import AdminClient
 from znoded.cli.connection.options import connection_options, path_argument
 from znoded.cli.connection.zk_client import Connection
+from znoded.cli.history.authors import author_text
 from znoded.cli.history.deletions import PAGE_CHANGES, SUBTREE_TIMEOUT_S, hint_with_deleted
 from znoded.cli.output import (
     Coloured,
@@ -47,16 +48,6 @@ from znoded.common.units import counted
 P = TypeVar("P", HistoryPage, SubtreeChangePage)
 
 _COLOURS = {"created": "green", "deleted": "red"}
-#: Labels for the causes of a change other than a client request.
-_CAUSES = {
-    "close": "close of session",
-    "expiry": "expiry of session",
-    "ttl": "end of TTL",
-    "container": "removal of empty container",
-    "lock_delay": "end of lock-delay",
-    "zookeeper": "ZooKeeper",
-    "server": "the cluster",
-}
 #: The default number of a subtree's changes to show on a terminal, so that the newest do not scroll away.
 TERMINAL_CHANGES = 40
 _ONLY_OPERATORS = "only operators see who made a change: give --data-dir, or the superuser as --auth"
@@ -154,7 +145,7 @@ def _by_authors(changes: Iterable[ChangeRow], authors: Sequence[str]) -> Iterato
     for change in changes:
         if _is_hidden(change["author"]):
             raise click.ClickException(f"--author: {_ONLY_OPERATORS}")
-        if any(each in (_author_text(change["author"]) or "") for each in authors):
+        if any(each in (author_text(change["author"]) or "") for each in authors):
             yield change
 
 
@@ -215,17 +206,6 @@ def _fields(version: ZnodeFields | None) -> dict[str, object] | None:
     return {**value_fields(znode.value), "stat": znode.stat and stat_fields(znode.stat), **acl}
 
 
-def _author_text(author: AuthorFields | None) -> str | None:
-    """Describe who or what made a change. Return None if the user may not see which client it was."""
-    if author is None:
-        return "unknown"
-    parts = [_CAUSES.get(author["cause"]), author.get("session")]
-    login = ",".join(author.get("logins", ())) or ("anonymous" if author.get("address") else None)
-    if author["cause"] in ("client", "api"):
-        return " ".join(filter(None, [login, author.get("address"), author.get("session")])) or None
-    return " ".join(filter(None, [*parts, login, author.get("address")]))
-
-
 def _folded_text(change: ChangeRow) -> str | None:
     if change.get("count", 1) == 1:
         return None
@@ -246,11 +226,11 @@ def _row(change: ChangeRow) -> tuple[object, ...]:
     if current:
         after = current["stat"]["version"], _acls_text(change) or preview(znode_of("", current).value)
     path = [change["path"]] if "path" in change else []
-    return change["revision"], time_text(change["time_ms"]), kind, *path, *after, _author_text(change["author"])
+    return change["revision"], time_text(change["time_ms"]), kind, *path, *after, author_text(change["author"])
 
 
 def _print_diff(change: ChangeRow) -> None:
-    author = _author_text(change["author"])
+    author = author_text(change["author"])
     parts = (
         time_text(change["time_ms"]),
         change["kind"],

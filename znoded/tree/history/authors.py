@@ -1,7 +1,8 @@
 """The author of a change: the client or the server event that caused it.
 
 An author is encoded as a byte for the cause, the session id or 0, and an optional vector of identities. Empty bytes
-mean that it is unknown, as for changes from before the cluster was upgraded to store authors (feature level 5).
+mean that it is unknown, as for changes from before the cluster was upgraded to store authors (feature level 5). From
+level 8, the end of a session has two more fields: the session's timeout (int), and its `Ending` without identities.
 """
 
 from __future__ import annotations
@@ -11,9 +12,10 @@ from enum import IntEnum
 from typing import NamedTuple
 
 from znoded.common.login_schemes import IP, scheme_of
-from znoded.jute.primitives import JuteError
+from znoded.jute.primitives import JuteError, Reader, encode_int
 from znoded.tree.acl import login_texts, public_id
-from znoded.tree.commands import cached_by_identities, decode_identities, encode_identities
+from znoded.tree.commands import cached_by_identities, decode_identities, encode_identities, read_identities
+from znoded.tree.history.endings import Ending, ending_in
 
 UNKNOWN = b""
 #: The limits on the identities stored for an author in addition to its address: their number, and the bytes of each.
@@ -49,6 +51,9 @@ class Author(NamedTuple):
     session_id: int
     address: str | None
     logins: list[str]
+    #: At the end of a session, if they were recorded.
+    ending: Ending | None = None
+    timeout_ms: int | None = None
 
 
 encode_author = _HEAD.pack
@@ -61,11 +66,19 @@ def with_cause(author: bytes, cause: Cause, session_id: int) -> bytes:
 
 def client_author(session_id: int, identities: bytes) -> bytes:
     """Encode who sent a client's command, for the change history: its session, and its identities without secrets."""
-    return encode_author(Cause.CLIENT, session_id) + _without_secrets(identities)
+    return encode_author(Cause.CLIENT, session_id) + without_secrets(identities)
+
+
+def ending_author(cause: Cause, session_id: int, timeout_ms: int, ending: Ending) -> bytes:
+    """Encode the end of a session, as the author of the deletions of its ephemerals."""
+    identities = without_secrets(ending.identities) or encode_identities(())
+    return (
+        _HEAD.pack(cause, session_id) + identities + encode_int(timeout_ms) + ending._replace(identities=b"").encode()
+    )
 
 
 @cached_by_identities
-def _without_secrets(identities: bytes) -> bytes:
+def without_secrets(identities: bytes) -> bytes:
     """Re-encode a command's identities for the history: without secrets, and limited in number and length."""
     try:
         decoded = decode_identities(identities)
@@ -82,6 +95,9 @@ def decode_author(author: bytes) -> Author | None:
     if not author:
         return None
     cause, session_id = _HEAD.unpack_from(author)
-    identities = decode_identities(author[_HEAD.size :])
+    reader = Reader(author, _HEAD.size)
+    identities = read_identities(reader) if reader.remaining else ()
     address = next((name.decode(errors="replace") for scheme, name in identities if scheme == IP.name), None)
-    return Author(Cause(cause), session_id, address, login_texts(identities))
+    timeout_ms = reader.int() if reader.remaining else None
+    ending = ending_in(author[reader.position :]) if reader.remaining else None
+    return Author(Cause(cause), session_id, address, login_texts(identities), ending, timeout_ms)
