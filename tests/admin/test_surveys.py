@@ -22,12 +22,13 @@ def test_only_the_member_of_a_session_tells_its_address_and_logins(monkeypatch):
 
     answers = {
         client_addresses.TOPIC: replies({"0": "new:1"}, {"0": "old:2"}),
-        sessions.LOGINS_TOPIC: replies([{"identities": "ann", "internal": True}], [{"identities": "bob"}]),
+        sessions.LOGINS_TOPIC: replies([{"identities": "ann"}], [{"identities": "bob"}]),
     }
     monkeypatch.setattr(server.parts.survey, "ask", lambda topic, _question: succeed(answers[topic]))
     admin, name = Admin.of(server), hex(client.session_id)
     row = {"id": name, "member": 1, "at_proxy": False, "timeout_ms": 10_000, "ephemeral_count": 0, "ephemerals": []}
-    for query, logins in ("", {}), ("&identities=1", {"identities": "ann", "internal": True}):
+    row["internal"] = False
+    for query, logins in ("", {}), ("&identities=1", {"identities": "ann"}):
         page = admin.json(f"/sessions?id={name}{query}", user=SUPER)[1]
         assert (page["sessions"], page["unanswered"]) == ([row | logins | {"address": "new:1"}], {"member 3": TOO_OLD})
 

@@ -3,7 +3,7 @@
 from hypothesis import given
 from hypothesis import strategies as st
 
-from znoded.common.session_reports import Activity, addresses_in, encode_addresses
+from znoded.common.session_reports import Activity, ClientEntry, ClientReport
 
 LONGS = st.integers(-(2**63), 2**63 - 1)
 IDS = st.lists(LONGS, max_size=5).map(tuple)
@@ -16,7 +16,7 @@ def test_a_report_arrives_whole_or_not_at_all(report, later_fields):
     assert [Activity.decode(encoded[:end]) for end in range(len(encoded))] == [None] * len(encoded)
 
 
-def test_addresses_keep_no_session_alive():
-    entries = [(7, 1, "[::1]:4000"), (-8, 2, "h" * 255)]
-    assert addresses_in(encode_addresses(entries)) == entries
-    assert Activity.decode(encode_addresses(entries)) is None
+def test_clients_keep_no_session_alive():
+    report = ClientReport(9, [ClientEntry(7, 1, 0, b""), ClientEntry(-8, 2, 3, b"h" * 2_000)])
+    assert (ClientReport.decode(report.encode()), Activity.decode(report.encode())) == (report, None)
+    assert ClientReport.decode(report.encode()[:-1]) is ClientReport.decode(Activity((1,), 2, 3).encode()) is None

@@ -4,13 +4,18 @@ from __future__ import annotations
 
 import base64
 import hmac
+from functools import lru_cache
 
 from znoded.api import errors
 from znoded.api.backend import Backend
+from znoded.api.items import Fields
 from znoded.api.reads import READ_LANE
 from znoded.jute.primitives import LONG
 from znoded.net.reactor.interface import wall_ms
 from znoded.server.sessions.live import LiveSession
+from znoded.server.sessions.unconnected import SessionUser
+from znoded.tree.acl import Identities
+from znoded.tree.commands import encode_identities
 from znoded.tree.proposals import close_unconnected
 from znoded.tree.sessions import Session, password_unless_ended, session_password
 from znoded.tree.tree import Tree
@@ -39,34 +44,34 @@ class Sessions:
             raise errors.busy()
         return self._tree.sessions[ids[-1]]
 
-    async def authenticate(self, secret: str) -> Session:
+    async def authenticate(self, secret: str, user: SessionUser) -> Session:
         """Return the session that `secret` belongs to, and reset its timeout. Raises session_expired."""
         if _parse_secret(secret)[0] not in self._tree.sessions:
             await self._backend.read_barrier()
-        (live,) = await self._touch([secret], READ_LANE)
+        (live,) = await self._touch([secret], user, READ_LANE)
         if live is None:
             raise errors.session_expired()
         return self._tree.sessions[live.session_id]
 
-    async def keep_alive(self, secrets: list[str], lane: str) -> list[int | None]:
+    async def keep_alive(self, secrets: list[str], user: SessionUser, lane: str) -> list[int | None]:
         """Renew the sessions with these secrets, and return their ids in the same order.
 
         An entry is None if the leader did not confirm that session, which does not prove that it has expired. After
         each wait, the call is resumed through the reactor's work queue named `lane`.
         """
-        touched = await self._touch(secrets, lane)
+        touched = await self._touch(secrets, user, lane)
         await self._backend.read_barrier(lane)
         still = [None if live is None else self._live(secret) for secret, live in zip(secrets, touched, strict=True)]
         return [None if live is None or live.closing else live.session_id for live in still]
 
-    async def _touch(self, secrets: list[str], lane: str) -> list[LiveSession | None]:
+    async def _touch(self, secrets: list[str], user: SessionUser, lane: str) -> list[LiveSession | None]:
         """Reset the sessions' timeouts and return the sessions, with None for an invalid secret. Raises not_leader."""
         backend = self._backend
         shortest_ms = backend.state.config.session_timeout_min_ms
         if backend.availability.rejects_clients or not backend.sessions.has_lease(shortest_ms):
             await backend.read_barrier(lane)
         touched = [self._live(secret) for secret in secrets]
-        backend.sessions.touch(*filter(None, touched))
+        backend.sessions.touch(list(filter(None, touched)), user)
         return touched
 
     def _live(self, secret: str) -> LiveSession | None:
@@ -75,16 +80,25 @@ class Sessions:
             return None
         return self._backend.state.sessions.get(session_id)
 
-    async def close(self, session: Session) -> None:
+    async def close(self, session: Session, user: SessionUser) -> None:
         """Close a session, and wait until its locks and ephemerals are released."""
         time_ms = wall_ms()
         attach, sequence = session.attach, session.sequence
-        if not self._backend.log.propose_session(close_unconnected(time_ms, session.id, attach, sequence + 1)):
+        ending = self._backend.sessions.ending_by(user)
+        if not self._backend.log.propose_session(close_unconnected(time_ms, session.id, attach, sequence + 1, ending)):
             raise errors.disk_full()
         # If a ZooKeeper client has taken over the session and written, the close is rejected and must be retried.
         await self._backend.waiting.until(lambda: session.id not in self._tree.sessions or session.attach != attach)
         if session.id in self._tree.sessions:
             raise errors.outcome_unknown()
+
+
+def user_of(fields: Fields, identities: Identities) -> SessionUser:
+    """Return the sender of the call with these request fields."""
+    return SessionUser(fields["channel"], fields["channel"].host, _encoded(identities))
+
+
+_encoded = lru_cache(256)(encode_identities)
 
 
 def secret_of(session: Session) -> str:

@@ -1,4 +1,4 @@
-"""Encodes and decodes what a server tells the leader about its sessions: their activity, or their clients' addresses.
+"""Encodes and decodes what a server tells the leader about its sessions: their activity, or their clients.
 
 A report's first byte says which it is. Reports pass unread through members and proxies, so the leader ignores a
 malformed one: closing the connection would hit the member that only passed it on.
@@ -6,15 +6,16 @@ malformed one: closing the connection would hit the member that only passed it o
 
 from __future__ import annotations
 
-from collections.abc import Collection, Iterable
+from collections.abc import Collection
 from struct import Struct, pack, unpack_from
 from typing import NamedTuple
 
-ACTIVITY, ADDRESSES = b"\1", b"\2"
+#: Release 0.10 sends its clients' addresses as kind 2.
+ACTIVITY, CLIENTS = b"\1", b"\3"
 #: The kind, `sender`, `sent_ms`, `has_backlog`, and the numbers of session ids and of orphans, which follow.
 _ACTIVITY = Struct(">cqq?II")
-#: Session id, attach and the length of the address that follows.
-_ENTRY = Struct(">qqB")
+#: The kind and `server`. Each entry has a session id, an attach, `idle_ms`, and the length of the rest.
+_CLIENTS, _ENTRY = Struct(">cq"), Struct(">qqqH")
 
 
 class Activity(NamedTuple):
@@ -46,19 +47,33 @@ class Activity(NamedTuple):
         return cls(ids[:count], sender, sent_ms, ids[count:], has_backlog)
 
 
-def encode_addresses(entries: Iterable[tuple[int, int, str]]) -> bytes:
-    """Encode a report of each (session id, connection's token, client address)."""
-    encoded = ((session_id, attach, address.encode()[:255]) for session_id, attach, address in entries)
-    return ADDRESSES + b"".join(_ENTRY.pack(*ids, len(address)) + address for *ids, address in encoded)
+class ClientEntry(NamedTuple):
+    """A session's last client, which used the connection `attach` until `idle_ms` ago. `ending` is opaque here."""
+
+    session_id: int
+    attach: int
+    idle_ms: int
+    ending: bytes
 
 
-def addresses_in(report: bytes) -> list[tuple[int, int, str]]:
-    """Decode a report of client addresses into (session id, connection's token, address)."""
-    entries = []
-    at = len(ADDRESSES)
-    while at + _ENTRY.size <= len(report):
-        session_id, attach, length = _ENTRY.unpack_from(report, at)
-        at += _ENTRY.size + length
-        address = report[at - length : at].decode(errors="replace")
-        entries.append((session_id, attach, address if address.isprintable() else ""))
-    return entries
+class ClientReport(NamedTuple):
+    """A report of the clients of the process with the id `server`."""
+
+    server: int
+    entries: list[ClientEntry]
+
+    def encode(self) -> bytes:
+        entries = (_ENTRY.pack(*numbers, len(ending)) + ending for *numbers, ending in self.entries)
+        return b"".join((_CLIENTS.pack(CLIENTS, self.server), *entries))
+
+    @classmethod
+    def decode(cls, report: bytes) -> ClientReport | None:
+        """Decode a report. Return None if it is truncated or of another kind."""
+        if len(report) < _CLIENTS.size or not report.startswith(CLIENTS):
+            return None
+        entries, at = [], _CLIENTS.size
+        while at + _ENTRY.size <= len(report):
+            session_id, attach, idle_ms, length = _ENTRY.unpack_from(report, at)
+            at += _ENTRY.size + length
+            entries.append(ClientEntry(session_id, attach, idle_ms, report[at - length : at]))
+        return cls(_CLIENTS.unpack_from(report)[1], entries) if at == len(report) else None

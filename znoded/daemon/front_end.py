@@ -41,6 +41,7 @@ from znoded.server.requests.pipeline import Pipeline
 from znoded.server.requests.read_coalescing import ReadCoalescer
 from znoded.server.sessions.expiry import SessionClock
 from znoded.server.sessions.expiry_log import ExpiryLog
+from znoded.server.sessions.last_clients import LastClients
 from znoded.server.sessions.leases import Leases
 from znoded.server.sessions.reports import report_interval_ms
 from znoded.server.sessions.unconnected import UnconnectedSessions
@@ -48,6 +49,7 @@ from znoded.server.state import ServerState
 from znoded.status.four_letter_words import Words
 from znoded.status.server_view import BackendView
 from znoded.status.stats import ServerStats
+from znoded.tree.sessions import AT_A_PROXY
 from znoded.tree.tables import ReadTable
 
 log = Logger()
@@ -108,7 +110,14 @@ class FrontEnd(Generic[BackendT]):
         # The path of a request
         limiter = Limiter(state, availability, backend, hooks.quota_allows, reactor.seconds, self.read_delay_s)
         self.limiter = limiter
-        self.expiry_log = expiry_log = ExpiryLog(reactor, backend)
+        self.last_clients = last_clients = LastClients(
+            sessions=state.sessions,
+            availability=availability,
+            backend=backend,
+            leases=leases,
+            clock_ms=lambda: state.monotonic_ms(),
+            server_name=_namer(state.is_worker, owner[0], uplink.name),
+        )
         self.handshake = handshake = Handshake(
             state=state,
             availability=availability,
@@ -116,7 +125,7 @@ class FrontEnd(Generic[BackendT]):
             reactor=reactor,
             limiter=limiter,
             leases=leases,
-            expiry_log=expiry_log,
+            clients=last_clients,
             open_session=uplink.open_session,
             words=words,
             hooks=hooks,
@@ -130,10 +139,12 @@ class FrontEnd(Generic[BackendT]):
             limiter=limiter,
             leases=leases,
             handshake=handshake,
+            clients=last_clients,
             hooks=hooks,
         )
         self.gate = pipeline.gate
-        self.delivery = Delivery(state, availability, expiry_log, pipeline, handshake, hooks)
+        expiry_log = ExpiryLog(reactor, backend, last_clients, state.number)
+        self.delivery = Delivery(state, availability, expiry_log, last_clients, pipeline, handshake, hooks)
         self.coalescer = ReadCoalescer(pipeline.serve, self._has_answered_all, self._burst_changed)
         self.batch_policy = BatchPolicy() if has_delays else None
         serve_polled = _receiver(self.stats, role.catch_up, self.coalescer.serve if has_delays else pipeline.serve)
@@ -142,7 +153,7 @@ class FrontEnd(Generic[BackendT]):
             availability=availability,
             limiter=limiter,
             leases=leases,
-            expiry_log=expiry_log,
+            clients=last_clients,
             handshake=handshake,
             pipeline=pipeline,
             delivery=self.delivery,
@@ -150,13 +161,15 @@ class FrontEnd(Generic[BackendT]):
             serve_polled=serve_polled,
         )
         self.poller = SocketPoller(reactor, router.serve if router else serve_polled) if has_own_ports else None
-        self.unconnected = UnconnectedSessions(state, handshake, leases, expiry_log)
+        self.unconnected = UnconnectedSessions(state, handshake, leases, last_clients)
 
         # Timers
         self.alarms = Alarms(reactor, backend, self.tree)
         self.leader_monitor = LeaderMonitor(state, availability, backend, leases, uplink.disk_slack_ms)
         self._housekeeping = Housekeeping(state, availability, limiter, pipeline.receipts, backend, reactor)
-        self._session_clock = SessionClock(state, availability, backend, leases, reactor, uplink.has_unapplied)
+        self._session_clock = SessionClock(
+            state, availability, backend, leases, last_clients, reactor, uplink.has_unapplied
+        )
         self._ticking = Periodic(reactor, self._tick)
         self._register_metrics()
 
@@ -251,6 +264,7 @@ class FrontEnd(Generic[BackendT]):
         self.availability.serving = False
         if self._ticking.running:
             self._ticking.stop()
+            self.last_clients.report()
             self.leases.report_last()
         self.leases.stop()
         self._session_clock.stop()
@@ -323,6 +337,7 @@ class FrontEnd(Generic[BackendT]):
     def leader_reached(self) -> None:
         """On reaching a leader anew, resend the possibly lost reports of active sessions, ahead of any read."""
         self.leases.report_again()
+        self.last_clients.report_again()
         for observer in self.observers:
             observer.leader_reached()
         if self._ticking.running:
@@ -353,7 +368,7 @@ class FrontEnd(Generic[BackendT]):
         self.leases.renew(is_regular=True)
         self.leader_monitor.check(now_ms)
         self._tick_features()
-        self.expiry_log.report_new(self.admission.connections)
+        self.last_clients.report()
         self.coalescer.expire_burst()
 
     # ---- batching
@@ -365,6 +380,13 @@ class FrontEnd(Generic[BackendT]):
         """Use the kernel's batch scheduling policy while requests come in a burst, except on a standalone server."""
         if self.batch_policy is not None and not self.backend.standalone:
             self.batch_policy.switch(is_in_burst)
+
+
+def _namer(is_worker: bool, member: int, own_name: Callable[[], str]) -> Callable[[], str]:
+    """Return a function that names this process as the server of a session. A worker does not know its own number."""
+    if not is_worker:
+        return own_name
+    return lambda: f"a worker of {own_name() if member == AT_A_PROXY else f'member {member}'}"
 
 
 def _receiver(

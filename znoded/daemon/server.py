@@ -147,8 +147,9 @@ class Server(Generic[BackendT]):
         state.clients.deadlines = partial(certificates.deadlines, revocations_of(reactor))
         status.register(partial(deadline_metrics, state.clients))
         self.report = ClusterReport(status, self.survey, state.is_worker)
-        self.addresses = ClientAddresses(state.sessions, self.survey)
-        self.survey.on(LOGINS_TOPIC, lambda ids: [logins_of(state.sessions, each) for each in ids[:MAX_LOGIN_SESSIONS]])
+        self.addresses = ClientAddresses(state.sessions, self.front_end.last_clients, self.survey)
+        logins = partial(logins_of, state.sessions, self.front_end.last_clients)
+        self.survey.on(LOGINS_TOPIC, lambda ids: list(map(logins, ids[:MAX_LOGIN_SESSIONS])))
         self.edits = Edits(api_backend(self), partial(require_cell, router, hosting.cell_name) if router else None)
 
     def start(self, start_backend: Callable[[], Deferred[None]]) -> Deferred[Any]:

@@ -5,7 +5,8 @@ from __future__ import annotations
 from collections import deque
 from functools import partial
 
-from znoded.common.session_reports import ADDRESSES, Activity, addresses_in
+from znoded.common.session_reports import Activity, ClientReport
+from znoded.server.sessions.last_clients import LastClients
 from znoded.server.state import ServerState
 from znoded.status.cluster_survey import NOT_CONNECTED, Neighbour, Place
 from znoded.zab_raft.peers.wire import FrameKind
@@ -32,38 +33,30 @@ def member_neighbour(replica: Replica, raft_id: int) -> Neighbour:
 
 
 class SessionReportReceiver:
-    """Receives, at the leader, other members' reports of active sessions and client addresses."""
+    """Receives, at the leader, other processes' reports of active sessions and of their clients."""
 
-    def __init__(self, state: ServerState, replica: Replica) -> None:
+    def __init__(self, state: ServerState, replica: Replica, clients: LastClients) -> None:
         self._state = state
         self._sessions = state.sessions
         self._replica = replica
-        #: Per report: the last log index at its arrival, and its addresses for sessions not yet applied here.
-        self._waiting: deque[tuple[int, list[tuple[int, int, str]]]] = deque(maxlen=MAX_WAITING_REPORTS)
+        self._clients = clients
+        #: Per report: the last log index at its arrival, and its clients of sessions not yet applied here.
+        self._waiting: deque[tuple[int, ClientReport]] = deque(maxlen=MAX_WAITING_REPORTS)
 
     def reported(self, _raft_id: int, payload: bytes) -> None:
-        """Handle a member's report, which lists either recently active sessions or its clients' addresses."""
-        if payload.startswith(ADDRESSES):
-            if unknown := self._store_addresses(addresses_in(payload)):
-                self._waiting.append((self._replica.last_index, unknown))
+        """Handle a report, which lists either recently active sessions or their clients."""
+        if clients := ClientReport.decode(payload):
+            self.tick()  # an earlier report must not replace this one
+            if unknown := self._clients.store(clients):
+                self._waiting.append((self._replica.last_index, clients._replace(entries=unknown)))
         # A follower must not extend a session without the leader's knowledge.
         elif self._sessions.leads() and (report := Activity.decode(payload)):
             self._sessions.receive_report(report, self._state.monotonic_ms())
 
     def tick(self) -> None:
-        """Store the client addresses that other members reported before this member had applied their sessions.
+        """Store the clients that were reported before this member had applied their sessions.
 
         If a session does not exist even after the log has been applied that far, it has ended, and is skipped.
         """
         while self._waiting and self._waiting[0][0] <= self._replica.applied_index:
-            self._store_addresses(self._waiting.popleft()[1])
-
-    def _store_addresses(self, entries: list[tuple[int, int, str]]) -> list[tuple[int, int, str]]:
-        """Store each (session id, connection id, client address) whose session is known, and return the others."""
-        unknown = []
-        for session_id, attach, address in entries:
-            if (live := self._sessions.get(session_id)) is None:
-                unknown.append((session_id, attach, address))
-            elif attach >= live.address_attach:
-                live.address, live.address_attach = address, attach
-        return unknown
+            self._clients.store(self._waiting.popleft()[1])

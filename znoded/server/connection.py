@@ -157,6 +157,8 @@ class Host(typing.Protocol):
 
     def connection_made(self, connection: ClientConnection) -> None: ...
 
+    def logged_in(self, live: LiveSession) -> None: ...
+
     def connection_lost(self, connection: ClientConnection) -> None: ...
 
     def cut_off(self, connection: ClientConnection, why: str, limit: str = "") -> None: ...
@@ -347,6 +349,8 @@ class ClientConnection(Protocol):
         """Add newly authenticated identities. They belong to the connection, not the session, and are never removed."""
         self.identities, self.identities_record = with_identities(self.identities, gained)
         self.is_logged_in = self.is_logged_in or requirements(self.server.config).has_login(gained)
+        if gained and self.live is not None:
+            self.server.logged_in(self.live)
 
     # ---- input
 

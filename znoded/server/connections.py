@@ -12,8 +12,9 @@ from znoded.server.delivery.delivery import Delivery
 from znoded.server.handshake import Handshake
 from znoded.server.limiter import Limiter
 from znoded.server.requests.pipeline import Pipeline
-from znoded.server.sessions.expiry_log import ExpiryLog
+from znoded.server.sessions.last_clients import LastClients
 from znoded.server.sessions.leases import Leases
+from znoded.server.sessions.live import LiveSession
 from znoded.server.state import ServerState
 
 
@@ -27,7 +28,7 @@ class Connections:
         availability: Availability,
         limiter: Limiter,
         leases: Leases,
-        expiry_log: ExpiryLog,
+        clients: LastClients,
         handshake: Handshake,
         pipeline: Pipeline,
         delivery: Delivery,
@@ -38,7 +39,7 @@ class Connections:
         self._state = state
         self._availability = availability
         self._leases = leases
-        self._expiry_log = expiry_log
+        self._clients = clients
         self._handshake = handshake
         self._delivery = delivery
         self._client_memory = limiter.client_memory
@@ -75,11 +76,14 @@ class Connections:
         if refusal is not None:
             self.cut_off(connection, f"refused: {refusal}")
 
+    def logged_in(self, live: LiveSession) -> None:
+        """Note that a session's client has gained an identity."""
+        self._clients.connected(live)
+
     def connection_lost(self, connection: ClientConnection) -> None:
         """Release the resources of a closed connection. Its session stays alive until it times out."""
         if connection.session_id:
             debug_log.client(connection, "disconnected")
-        self._expiry_log.report([connection.live])
         if self._delivery.auditor is not None:
             self._delivery.auditor.connection_lost(connection)
         self.admission.leave(connection)
@@ -94,4 +98,5 @@ class Connections:
             live.former = None
         else:
             return
+        self._clients.disconnected(connection, live)
         self._leases.disconnected(connection, live)

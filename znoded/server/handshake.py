@@ -27,7 +27,7 @@ from znoded.server.connection import NEW, OPEN, OPENING, ClientConnection
 from znoded.server.hooks import Hooks
 from znoded.server.limiter import Limiter
 from znoded.server.replies import connect_frame
-from znoded.server.sessions.expiry_log import ExpiryLog
+from znoded.server.sessions.last_clients import LastClients
 from znoded.server.sessions.leases import Leases
 from znoded.server.sessions.live import LiveSession
 from znoded.server.sessions.new_sessions import NewSessions
@@ -42,6 +42,7 @@ from znoded.tree.sessions import (
     attach_mark,
     attach_member,
     intern_int,
+    internal_attach,
     next_attach,
     password_unless_ended,
 )
@@ -90,7 +91,7 @@ class Handshake:
         reactor: Reactor,
         limiter: Limiter,
         leases: Leases,
-        expiry_log: ExpiryLog,
+        clients: LastClients,
         open_session: OpenSession,
         words: Words,
         hooks: Hooks,
@@ -102,12 +103,12 @@ class Handshake:
         self._backend = backend
         self._limiter = limiter
         self._leases = leases
-        self._expiry_log = expiry_log
+        self._clients = clients
         self._open_session = open_session
         self._words = words
         self._router, self._migration = hooks.router, hooks.migration
         self._number, self._mark = owner
-        self._first_attach = self._next_attach(0)
+        self._first_attach, self._internal_attach = self._next_attach(0), internal_attach(*owner)
         self._confirm_reads = None if backend.standalone else backend.confirm_reads
         self._opening = state.opening
         self._scheduler = scheduler_of(reactor)
@@ -271,19 +272,22 @@ class Handshake:
             )
             return
         connection.state = OPENING
-        if not self._open_session(self._first_attach, timeout_ms, partial(self._on_id_assigned, connection, [])):
+        attach = self._internal_attach if connection.is_own else self._first_attach
+        if not self._open_session(attach, timeout_ms, partial(self._on_id_assigned, connection, attach, [])):
             _refuse(connection, 0, "this server takes no writes now")
 
-    def _on_id_assigned(self, connection: ClientConnection, earlier_ids: list[int], session_id: int) -> None:
+    def _on_id_assigned(
+        self, connection: ClientConnection, attach: int, earlier_ids: list[int], session_id: int
+    ) -> None:
         """Note the id of the session that a connection waits for. If the id is 0, close the connection instead.
 
         A proxy gets another id when it changes its upstream server. That id replaces the one in `earlier_ids`.
         """
         if earlier_ids:
-            self._opening.pop((earlier_ids.pop(), self._first_attach), None)
+            self._opening.pop((earlier_ids.pop(), attach), None)
         if session_id:
             earlier_ids.append(session_id)
-            self._opening[session_id, self._first_attach] = connection
+            self._opening[session_id, attach] = connection
         else:
             _refuse(connection, 0, "no session id was assigned")
 
@@ -387,7 +391,7 @@ class Handshake:
         self.forget(connection)
         live.connection = connection
         connection.live = live
-        self._expiry_log.connected(live, connection.host, connection.port)
+        self._clients.connected(live)
         connection.session_id = live.session_id
         connection.attach = live.attach
         connection.state = OPEN

@@ -22,6 +22,7 @@ from znoded.server.hooks import TreeObserver
 from znoded.server.replies import notification_frame
 from znoded.server.state import ServerState
 from znoded.tree.commands import HEAD, HEAD_BYTES, Command
+from znoded.tree.history.endings import Ending, Reason
 from znoded.tree.moves import commands
 from znoded.tree.moves.commands import Step, step_command
 from znoded.tree.moves.state import decode_sessions, is_above_tenants, tenant_of
@@ -139,6 +140,6 @@ class TenantMoves(TreeObserver):
                 if connection is not None and not connection.has_ended:
                     connection.abort()
             if not session.ephemerals:
-                expiries.append(expire_session(wall_ms(), session.id, session.attach, tree.term))
+                expiries.append(expire_session(wall_ms(), session.id, session.attach, tree.term, Ending(Reason.MOVED)))
         if expiries and self._availability.ends_sessions:
             self._backend.propose_ahead_of_reads(expiries)

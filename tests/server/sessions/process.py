@@ -5,14 +5,15 @@ from types import SimpleNamespace
 from twisted.internet.task import Clock
 
 from znoded.common.feature_level import Level
-from znoded.common.session_reports import ADDRESSES, Activity, addresses_in
+from znoded.common.session_reports import Activity, ClientReport
 from znoded.net.rate_limited_log import ClientLog
 from znoded.server.backend import Uplink
 from znoded.server.connection import NEW
-from znoded.server.sessions.expiry_log import ExpiryLog
+from znoded.server.sessions.last_clients import LastClients
 from znoded.server.sessions.leases import Leases
 from znoded.server.sessions.live import SessionTracker
 from znoded.server.sessions.orphans import Orphans
+from znoded.server.sessions.unconnected import SessionUser
 
 START_MS = 1_000_000
 LONG_LEASE_MS = 3_000
@@ -23,9 +24,11 @@ class Connection:
     has_ended = client_has_closed = is_own = False
     is_reading = True
     state, session_id, host, port = NEW, 0, "192.0.2.1", 50_000
+    identities_record, was_dropped = b"", False
 
     def __init__(self, process, live=None):
         self._process, self.live, self.accepted_ms = process, live, process.now_ms()
+        self.attach = live.attach if live else 0
         #: The times of its aborts, from the start of the test.
         self.aborts_ms = []
 
@@ -35,6 +38,14 @@ class Connection:
 
     def stop_reading(self):
         self.is_reading = False
+
+
+class Channel:
+    def on_close(self, callback):
+        self.close = lambda was_dropped: callback(self, was_dropped)
+
+
+USER = SessionUser(Channel(), "192.0.2.8", b"")
 
 
 class Process:
@@ -50,7 +61,7 @@ class Process:
             serving=True, has_storm=False, is_draining=False, rejects_clients=False, ends_sessions=True
         )
         self.sessions = SessionTracker(tick_ms, START_MS, lambda: self.backend.leads, hold_ms=45_000)
-        self.tree = SimpleNamespace(level=Level.ONE_ENGINE, zxid=900)
+        self.tree = SimpleNamespace(level=Level.ONE_ENGINE, zxid=900, moves=SimpleNamespace(ending=set()))
         self.state = SimpleNamespace(
             sessions=self.sessions,
             tree=self.tree,
@@ -77,7 +88,14 @@ class Process:
             orphans=self.orphans,
             has_backlog=lambda: self.has_backlog,
         )
-        self.expiry_log = ExpiryLog(self.clock, self.backend)
+        self.clients = LastClients(
+            sessions=self.sessions,
+            availability=self.availability,
+            backend=self.backend,
+            leases=self.leases,
+            clock_ms=self.now_ms,
+            server_name=lambda: "member 2",
+        )
 
     def now_ms(self):
         return START_MS + self.paused_ms + round(self.clock.seconds() * 1000)
@@ -93,9 +111,9 @@ class Process:
     def session(self, session_id, timeout_ms=4_000, attach=0):
         return self.sessions.add(session_id, timeout_ms, self.now_ms(), attach)
 
-    def connect(self, session_id, timeout_ms=4_000):
+    def connect(self, session_id, timeout_ms=4_000, attach=0):
         """A connection with a new session and a lease."""
-        live = self.session(session_id, timeout_ms)
+        live = self.session(session_id, timeout_ms, attach)
         live.connection = Connection(self, live)
         self.connections.append(live.connection)
         assert self.leases.admit(live.connection, live)
@@ -107,8 +125,6 @@ class Process:
         self.reads.pop()(True)
 
     def reports(self):
-        """The reports since the last call: the set of a report's sessions, or the list of its addresses."""
+        """The reports since the last call: the set of a report's sessions, or a `ClientReport`."""
         payloads, self.sent[:] = list(self.sent), []
-        return [
-            addresses_in(each) if each.startswith(ADDRESSES) else set(Activity.decode(each)[0]) for each in payloads
-        ]
+        return [ClientReport.decode(each) or set(Activity.decode(each)[0]) for each in payloads]

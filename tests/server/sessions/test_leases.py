@@ -4,6 +4,7 @@ import pytest
 
 from tests.server.harness import exists, ping
 from tests.server.sessions.follower import PONG, Follower
+from tests.server.sessions.process import USER
 from znoded.common.session_reports import Activity
 from znoded.daemon.front_end import FrontEnd
 from znoded.server.sessions.leases import MAX_OUTSTANDING, SLACK_MS
@@ -120,7 +121,7 @@ LATE_SIGNS = {
     "half a frame": lambda server, client: client.send(ping()[:5]),
     "a resume": resume_and_leave,
     "an attach elsewhere": attach_elsewhere,
-    "a keep-alive": lambda server, client: server.member.unconnected.touch(client.connection.live),
+    "a keep-alive": lambda server, client: server.member.unconnected.touch([client.connection.live], USER),
     "a report for a former leader": lambda server, client: server.replica.bus.deliver(
         3, FrameKind.TELL, Activity([client.session_id], 1, 0).encode()
     ),
@@ -228,7 +229,7 @@ def test_what_is_not_confirmed_is_reported_again_before_any_read_is(server, way_
     pinging.send(ping())
     server.wait(275)
     server.replica.read_requests[0](True)
-    server.member.unconnected.touch(unconnected)
+    server.member.unconnected.touch([unconnected], USER)
     reading.send(exists(1, b"/"))
     server.take_reported()
     server.replica.leads = False

@@ -12,7 +12,7 @@ from tests.member.follower import FollowerHarness
 from tests.net.sockets import connected
 from tests.server.harness import ServerHarness, create, ping, set_data
 from znoded.common.metrics.metric import monitor_values
-from znoded.common.session_reports import ADDRESSES, Activity, addresses_in
+from znoded.common.session_reports import CLIENTS, Activity, ClientReport
 from znoded.jute.ops import Op
 from znoded.server.limiter import MIN_WINDOW_WRITES
 from znoded.server.sessions import new_sessions
@@ -60,7 +60,7 @@ def proposed(server):
 def reports(server):
     payloads, server.replica.sent_to_leader = server.replica.sent_to_leader, []
     return [
-        set(ids) for payload in payloads if not payload.startswith(ADDRESSES) and (ids := Activity.decode(payload)[0])
+        set(ids) for payload in payloads if not payload.startswith(CLIENTS) and (ids := Activity.decode(payload)[0])
     ]
 
 
@@ -278,17 +278,19 @@ def test_pings_overtake_a_flood_of_set_watches_whose_sessions_stay_alive(server,
     assert all(client.replies() == [(-8, 0), (-1, 1)] for client in restoring)
 
 
-def test_addresses_are_reported_once_for_each_leader_without_a_scan_at_each_tick(server):
+def test_clients_are_reported_once_for_each_leader_without_a_scan_at_each_tick(server, monkeypatch):
     def reported():
         payloads, server.replica.sent_to_leader = server.replica.sent_to_leader, []
-        return [entry[0] for payload in payloads if payload.startswith(ADDRESSES) for entry in addresses_in(payload)]
+        return sorted(entry[0] for each in filter(None, map(ClientReport.decode, payloads)) for entry in each.entries)
 
     server.replica.propose([new_term(0, 1, bytes(32), server.member.tree.options, server.replica.required_level)])
     first = server.client()
     server.pass_time(500)
     assert reported() == [first.session_id]
     second = server.client()
-    server.member.expiry_log.report_new(iter(lambda: pytest.fail("scanned"), None))
+    with monkeypatch.context() as patch:
+        patch.setattr(type(server.member.sessions), "__iter__", lambda _sessions: pytest.fail("scanned"))
+        server.member.last_clients.report()
     assert reported() == [second.session_id]
     server.replica.term += 1
     server.pass_time(500)

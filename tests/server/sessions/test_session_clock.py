@@ -7,7 +7,8 @@ from twisted.logger import capturedLogs
 
 from tests.server.sessions.process import START_MS, Connection, Process
 from znoded.server.sessions import expiry
-from znoded.tree.proposals import commit_probe, expire_session
+from znoded.tree.history.endings import Ending
+from znoded.tree.proposals import commit_probe, ending_of_expiry, expire_session
 
 WALL_MS = 1_700_000_000_000
 PROBE = [commit_probe(WALL_MS)]
@@ -23,7 +24,13 @@ class Leader(Process):
         super().__init__(leads=True, propose_session=self.probe, propose_ahead_of_reads=self.expire)
         self.probes_ms, self.expiries = [], {}
         self.session_clock = expiry.SessionClock(
-            self.state, self.availability, self.backend, self.leases, self.clock, lambda: self.has_unapplied
+            self.state,
+            self.availability,
+            self.backend,
+            self.leases,
+            self.clients,
+            self.clock,
+            lambda: self.has_unapplied,
         )
         self.session_clock.start()
 
@@ -35,7 +42,9 @@ class Leader(Process):
 
     def expire(self, commands):
         if self.takes_expiries:
-            self.expiries[self.now_ms() - START_MS] = set(commands)
+            self.expiries[self.now_ms() - START_MS] = {
+                command[: -len(ending_of_expiry(command).encode())] for command in commands
+            }
         return self.takes_expiries
 
 
@@ -46,7 +55,9 @@ def leader(monkeypatch):
 
 
 def ends(*sessions):
-    return {expire_session(WALL_MS, live.session_id, live.attach, 7) for live in sessions}
+    return {
+        expire_session(WALL_MS, live.session_id, live.attach, 7).removesuffix(Ending().encode()) for live in sessions
+    }
 
 
 def test_sessions_that_were_due_at_the_probe_and_still_are_expire_at_the_next_look(leader):

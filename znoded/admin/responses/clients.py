@@ -3,20 +3,31 @@
 from typing import NotRequired, TypedDict
 
 from znoded.admin.responses.endpoint import Endpoint
+from znoded.admin.responses.znodes import AuthorFields
 
 # ---- sessions
 
 
 class SessionFields(TypedDict):
-    """A session's id, member and timeout. `internal` and `identities` are sent only on request."""
+    """A session's id, member and timeout. `identities` are sent only on request."""
 
     id: str
     member: int | None
     at_proxy: bool
     timeout_ms: int
     ephemeral_count: int
+    #: Whether a server has opened the session for itself. Release 0.10 may leave it out.
     internal: NotRequired[bool]
     identities: NotRequired[str | None]
+
+
+class SessionLock(TypedDict):
+    """A lock, election or semaphore that a session `holds` or `waits` for, with the path of its znode there."""
+
+    lock: str
+    state: str
+    token: int
+    path: str
 
 
 class SessionRow(SessionFields):
@@ -36,6 +47,24 @@ class SessionPage(TypedDict):
     unanswered: dict[str, str]
 
 
+class EndedSession(TypedDict):
+    """The end of a session, and those of its ephemerals that the caller may see. What is not known is None."""
+
+    id: str
+    revision: int
+    time_ms: int
+    #: Has the cause and, for an operator, the logins.
+    author: AuthorFields
+    #: Only for an operator.
+    address: str | None
+    server: str | None
+    timeout_ms: int | None
+    locks: list[SessionLock]
+    ephemerals: list[str]
+    has_hidden: bool
+    has_more: bool
+
+
 class ExpiredSession(TypedDict):
     """The id of a session that a request has expired, and how many ephemerals it had."""
 
@@ -44,6 +73,7 @@ class ExpiredSession(TypedDict):
 
 
 SESSIONS: Endpoint[SessionPage] = Endpoint("GET", "/sessions")
+ENDED_SESSION: Endpoint[EndedSession] = Endpoint("GET", "/sessions/ended")
 EXPIRE_SESSION: Endpoint[ExpiredSession] = Endpoint("POST", "/sessions/expire")
 
 # ---- load

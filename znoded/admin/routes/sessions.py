@@ -10,19 +10,22 @@ from itertools import chain
 from znoded.admin.listener.route import Answer, Call
 from znoded.admin.responses.clients import ExpiredSession, SessionFields, SessionPage, SessionRow
 from znoded.admin.routes.client_addresses import MAX_SESSIONS, ClientAddresses, member_of
+from znoded.admin.routes.session_znodes import SINGLE_PATHS, without_extras
 from znoded.api.reads import PATHS_BYTES, Reads, ZnodeReader, first_paths
 from znoded.net.http.errors import RouteError, bad_request, disk_full, outcome_unknown
 from znoded.net.reactor.interface import wall_ms
+from znoded.server.sessions.last_clients import LastClients
 from znoded.server.sessions.live import SessionTracker
 from znoded.status.cluster_survey import ClusterSurvey
 from znoded.tree.acl import login_texts
+from znoded.tree.commands import decode_identities
+from znoded.tree.history.endings import Reason
 from znoded.tree.proposals import expire_session
-from znoded.tree.sessions import Session, as_long
+from znoded.tree.sessions import Session, as_long, is_internal
 
 MAX_ID = (1 << 64) - 1
-#: The most ephemeral paths shown per session: in a list, and when one session is requested by id.
+#: The most ephemeral paths shown per session in a list.
 LISTED_PATHS = 10
-SINGLE_PATHS = 10_000
 LOGINS_TOPIC = "logins"
 #: Limits that keep the logins within one survey response, even if JSON escaping makes them six times as long.
 MAX_LOGIN_SESSIONS, LOGINS_BYTES = 50, 200
@@ -33,13 +36,19 @@ def session_text(session_id: int) -> str:
     return f"0x{session_id & MAX_ID:x}"
 
 
-def logins_of(tracker: SessionTracker, session_id: int) -> Answer | None:
-    """Return a session's logins, and whether the server opened it for its own use; None unless it is connected here."""
-    if (live := tracker.get(session_id)) is None or live.connection is None:
+def logins_of(tracker: SessionTracker, clients: LastClients, session_id: int) -> Answer | None:
+    """Return a session's logins, and whether it uses the HTTP API; None unless it is served here."""
+    if (live := tracker.get(session_id)) is None:
         return None
-    logins = "; ".join(login_texts(live.connection.identities)).encode()
+    if live.connection is not None:
+        identities = live.connection.identities
+    elif (client := clients.api_client(live)) is not None:
+        identities = decode_identities(client.identities)
+    else:
+        return None
+    logins = "; ".join(login_texts(identities)).encode()
     shown = logins[:LOGINS_BYTES].decode(errors="ignore") + ("…" if len(logins) > LOGINS_BYTES else "")
-    return {"internal": live.connection.is_own, "identities": shown}
+    return {"api": live.connection is None, "identities": shown}
 
 
 class Sessions:
@@ -76,22 +85,21 @@ class Sessions:
         else:
             ids = nsmallest(limit + 1, filter(as_long(after).__lt__, sessions))
         listed: list[Session] = []
+        rows: list[SessionFields] = []
         owned: list[list[bytes]] = []
         size_bytes = 0
-        for session_id in ids[:limit]:
-            listed.append(sessions[session_id])
-            owned.append(
-                first_paths(sessions[session_id].ephemerals or (), LISTED_PATHS if only is None else SINGLE_PATHS)
-            )
+        for session in [sessions[session_id] for session_id in ids[:limit]]:
+            paths = await without_extras(self._reads, session.ephemerals or ())
+            listed.append(session)
+            rows.append(_session_fields(session, len(paths)))
+            owned.append(first_paths(paths, LISTED_PATHS if only is None else SINGLE_PATHS))
             size_bytes += sum(map(len, owned[-1]))
             if size_bytes >= PATHS_BYTES:
                 break
-        rows = list(map(_session_fields, listed))
         addresses, unanswered = await self._addresses.find(listed)
         for reply in await self._survey.ask(LOGINS_TOPIC, ids[: len(rows)]) if with_logins else ():
             for shown, found in zip(rows, reply.answer if isinstance(reply.answer, list) else (), strict=False):
-                if isinstance(found, dict) and shown["member"] == reply.member:
-                    shown["internal"] = bool(found.get("internal"))
+                if isinstance(found, dict) and (shown["member"] == reply.member or found.get("api")):
                     shown["identities"] = str(found.get("identities")) if is_operator else None
         visible = set(await reader.findable(chain.from_iterable(owned)))
         page: list[SessionRow] = []
@@ -122,8 +130,10 @@ class Sessions:
         if not tree.orders_writes:
             message = "ZooKeeper owns the sessions in this phase of the migration"
             raise RouteError(HTTPStatus.CONFLICT, "migrating", message)
-        count = len(session.ephemerals or ())
-        if not self._propose(expire_session(wall_ms(), session.id, session.attach, tree.term)):
+        count = len(await without_extras(self._reads, session.ephemerals or ()))
+        client = await self._addresses.last_client(session)
+        ending = client._replace(reason=Reason.OPERATOR, ended_by=call.gate.name_of(call.request))
+        if not self._propose(expire_session(wall_ms(), session.id, session.attach, tree.term, ending)):
             raise disk_full()
         if not await self._reads.until(lambda: session.id not in tree.sessions):
             message = f"session {name} has not ended: it reconnected, or the leader changed; retry"
@@ -131,7 +141,7 @@ class Sessions:
         return {"expired": name, "ephemeral_count": count}
 
 
-def _session_fields(session: Session) -> SessionFields:
+def _session_fields(session: Session, ephemeral_count: int) -> SessionFields:
     """Return a session's JSON fields, except for its client address and ephemeral paths."""
     member = member_of(session)
     return {
@@ -139,7 +149,8 @@ def _session_fields(session: Session) -> SessionFields:
         "member": member,
         "at_proxy": member is None,
         "timeout_ms": session.timeout_ms,
-        "ephemeral_count": len(session.ephemerals or ()),
+        "ephemeral_count": ephemeral_count,
+        "internal": is_internal(session.attach),
     }
 
 

@@ -11,10 +11,9 @@ from znoded.api.errors import api_error_of, api_errors
 from znoded.api.items import Fields, acl_of, bytes_of, item_of, session_id_of, text_of
 from znoded.api.keys.subtree_delete import delete_subtree
 from znoded.api.reads import ZnodeReader
-from znoded.api.sessions import Sessions, secret_of
+from znoded.api.sessions import Sessions, secret_of, user_of
 from znoded.api.waiting import WAIT_TIMEOUT_S
 from znoded.common.feature_level import Level
-from znoded.common.login_schemes import IP
 from znoded.config.memory import buffer_bytes
 from znoded.jute.ops import CreateFlags
 from znoded.net.http.errors import RouteError
@@ -54,20 +53,20 @@ class Operations:
     async def session_create(self, fields: Fields, identities: Identities) -> Fields:
         """Create a session, and return its secret, its id and the granted timeout."""
         session = await self._sessions.open(fields["timeout_ms"])
-        self._backend.sessions.opened(session.id, dict(identities)[IP.name].decode())
+        self._backend.sessions.opened(session.id, user_of(fields, identities))
         granted = {"id": session_id_of(session.id), "timeout_ms": session.timeout_ms}
         return {"session": secret_of(session), **granted, **after_barrier(self._backend)}
 
     async def session_keepalive(self, fields: Fields, identities: Identities) -> Fields:
         """Renew a session. Respond only once the leader has the renewal, so that success guarantees a full timeout."""
-        session = await self._sessions.authenticate(fields["session"])
+        session = await self._sessions.authenticate(fields["session"], user_of(fields, identities))
         await self._backend.require_session(session.id, KEEP_ALIVE_LANE)
         granted = {"id": session_id_of(session.id), "timeout_ms": session.timeout_ms}
         return {**granted, **self._missing(fields, {session.id}), **after_barrier(self._backend)}
 
     async def session_keepalives(self, fields: Fields, identities: Identities) -> Fields:
         """Renew several sessions, and report which of them the leader has confirmed as alive."""
-        confirmed = await self._sessions.keep_alive(fields["sessions"], KEEP_ALIVE_LANE)
+        confirmed = await self._sessions.keep_alive(fields["sessions"], user_of(fields, identities), KEEP_ALIVE_LANE)
         alive = [session_id is not None for session_id in confirmed]
         return {"alive": alive, **self._missing(fields, set(filter(None, confirmed))), **after_barrier(self._backend)}
 
@@ -79,7 +78,8 @@ class Operations:
         return {"missing": [key for key, node in nodes.items() if node is None or owner_of(node) not in session_ids]}
 
     async def session_close(self, fields: Fields, identities: Identities) -> Fields:
-        await self._sessions.close(await self._sessions.authenticate(fields["session"]))
+        user = user_of(fields, identities)
+        await self._sessions.close(await self._sessions.authenticate(fields["session"], user), user)
         return {"closed": True, **after_barrier(self._backend)}
 
     # ---- reads
@@ -143,7 +143,7 @@ class Operations:
             raise errors.bad_request(f"{needed}; finish the upgrade, or use create", "ephemeral")
         owner = 0
         if "session" in fields:
-            owner = (await self._sessions.authenticate(fields["session"])).id
+            owner = (await self._sessions.authenticate(fields["session"], user_of(fields, identities))).id
         request = TxnRequest(
             owner,
             tuple(map(_compare, fields["compare"])),

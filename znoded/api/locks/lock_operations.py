@@ -10,7 +10,7 @@ from znoded.api.backend import LINEARIZABLE, Backend, after_barrier
 from znoded.api.items import Fields, acl_of, bytes_of, contender_fields, text_of
 from znoded.api.locks.attempts import LockRequest, Waiter, new_contender
 from znoded.api.locks.locks import Locks
-from znoded.api.sessions import Sessions
+from znoded.api.sessions import Sessions, user_of
 from znoded.common.lock_queue import Contender
 from znoded.tree.acl import Identities
 from znoded.tree.znode import pzxid_of
@@ -39,7 +39,7 @@ class LockOperations:
     async def _acquire(self, fields: Fields, lock: str, field: str, identities: Identities, waiter: Waiter) -> Fields:
         """Acquire `lock`, and return a response that has the token under the name `field`."""
         arrived_at = fields["arrived_at"] if "contender" in fields else None
-        session = await self._sessions.authenticate(fields["session"])
+        session = await self._sessions.authenticate(fields["session"], user_of(fields, identities))
         contender = fields["contender"].encode() if "contender" in fields else new_contender()
         acl, value, is_shared = acl_of(fields.get("acl")), bytes_of(fields), fields.get("shared", False)
         request = LockRequest(lock.encode(), session, contender, identities, value, acl, arrived_at, waiter, is_shared)
@@ -49,7 +49,7 @@ class LockOperations:
 
     async def lock_release(self, fields: Fields, identities: Identities) -> Fields:
         """Release a lock, given its fencing token, or leave its queue, given the name used to join it. Idempotent."""
-        session = await self._sessions.authenticate(fields["session"])
+        session = await self._sessions.authenticate(fields["session"], user_of(fields, identities))
         lock = fields["lock"].encode()
         if "token" in fields:
             released = await self._locks.release(lock, session, fields["token"], identities)

@@ -16,7 +16,7 @@ from twisted.web.server import version
 from znoded.api.calls import Form, Source, call_bytes
 from znoded.api.transport.sink import StreamSink
 from znoded.net.http.backpressure import Unread
-from znoded.net.http.channel import LimitedChannel, LimitedRequest, Refusal
+from znoded.net.http.channel import DONE, LimitedChannel, LimitedRequest, Refusal
 
 _HEAD = b"%s %d %s\r\n%s%sContent-Length: %d\r\n\r\n"
 _JSON_HEADERS = b"Content-Type: application/json\r\nX-Content-Type-Options: nosniff\r\nCache-Control: no-store\r\n"
@@ -47,6 +47,18 @@ class ApiChannel(LimitedChannel):
     _drained: Deferred[None] | None = None
     _is_draining = False
     _multiplexer: FrameReceiver | None = None
+    _on_close: frozenset[Callable[[ApiChannel, bool], None]] = frozenset()
+
+    def on_close(self, callback: Callable[[ApiChannel, bool], None]) -> None:
+        """Call `callback` once at the close, with this connection and whether its client has ended it."""
+        self._on_close |= {callback}
+
+    def connectionLost(self, reason: Failure = DONE) -> None:
+        # A client that asks for `Connection: close` has ended the connection, although this server closes it.
+        was_dropped = not self._is_closing or not (self.persistent or self._is_draining)
+        super().connectionLost(reason)
+        for callback in self._on_close:
+            callback(self, was_dropped)
 
     def multiplex(self, multiplexer: FrameReceiver) -> None:
         """Pass all further input to `multiplexer`."""

@@ -174,6 +174,7 @@ class Api(Resource):
         try:
             observe(load, caller, operation, fields)
             fields["arrived_at"] = self._backend.revision  # before any rate-limit delay
+            fields["channel"] = request.channel
             if self._backend.tree.tenants is not None:
                 await self._backend.tenants.charge(request, operation, fields, identities)
             if operation in STREAMS:

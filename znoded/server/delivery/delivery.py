@@ -26,9 +26,12 @@ from znoded.server.hooks import Hooks
 from znoded.server.replies import NOTIFICATION, REPLY, REPLY_HEADER_BYTES, notification_frame, reply_frame
 from znoded.server.requests.pipeline import Pipeline
 from znoded.server.sessions.expiry_log import ExpiryLog
+from znoded.server.sessions.last_clients import LastClients
 from znoded.server.state import ServerState
 from znoded.tree.commands import ATTACH, EXPIRY_SEQUENCE, HEAD, TXN, Command
 from znoded.tree.migration.apply import runs
+from znoded.tree.proposals import ending_of_expiry
+from znoded.tree.sessions import is_internal
 from znoded.tree.tree import Applied
 
 SESSION_MOVED = int(ErrorCode.SESSION_MOVED)
@@ -54,13 +57,14 @@ class Delivery:
         state: ServerState,
         availability: Availability,
         expiry_log: ExpiryLog,
+        clients: LastClients,
         pipeline: Pipeline,
         handshake: Handshake,
         hooks: Hooks,
     ) -> None:
         self._state = state
         self._availability = availability
-        self._expiry_log = expiry_log
+        self._expiry_log, self._clients = expiry_log, clients
         self._pipeline, self._flusher = pipeline, pipeline.flusher
         self._handshake = handshake
         self._observers, self._migration = hooks.observers, hooks.migration
@@ -273,26 +277,27 @@ class Delivery:
                     if connection is not None:
                         self._flusher.flush_later(connection)  # this also resumes reading
         elif op == Op.CLOSE_SESSION:
-            self._session_ended(session_id, attach, sequence, error)
+            self._session_ended(command, session_id, attach, sequence, error)
         elif op not in REPLYING_OPS:
             for observer in self._observers:
                 observer.internal_applied(op, command, error)
         return op not in REPLYING_OPS
 
-    def _session_ended(self, session_id: int, attach: int, sequence: int, error: int) -> None:
+    def _session_ended(self, command: bytes, session_id: int, attach: int, sequence: int, error: int) -> None:
         """Close an ended session's connections. A closeSession gets a reply; an expiry gets none, as in ZooKeeper."""
         state = self._state
-        live = state.sessions.remove(session_id)
-        if live is not None and live.closing and sequence == EXPIRY_SEQUENCE:
-            state.sessions.expired_count += 1
-        # Expiries are not logged again during log replay.
-        if live is not None and sequence == EXPIRY_SEQUENCE and self._availability.serving:
-            self._expiry_log.expired(live, state.number)
-        if live is not None and live.address:
+        if (live := state.sessions.remove(session_id)) is None:
+            return
+        self._clients.forget(live)
+        if sequence == EXPIRY_SEQUENCE and not is_internal(live.attach):
+            state.sessions.expired_count += live.closing
+            if self._availability.serving:  # expiries are not logged again during log replay
+                self._expiry_log.expired(live, ending_of_expiry(command))
+        if threshold.is_debug and live.address and not is_internal(live.attach):
             debug_log.session(session_id, live.address, "expired" if sequence == EXPIRY_SEQUENCE else "closed")
-        if live is not None and live.former is not None:
+        if live.former is not None:
             live.former.abort()
-        if live is None or live.connection is None:
+        if live.connection is None:
             return
         connection = live.connection
         if sequence == EXPIRY_SEQUENCE or connection.attach != attach:

@@ -37,6 +37,7 @@ from znoded.server.requests.queue import SMALL_LANE, RequestQueue
 from znoded.server.requests.read_gate import HELD_BYTES_LIMIT, ReadGate
 from znoded.server.requests.reply_order import Send, hang_up, reply_in_order, send_last
 from znoded.server.requests.write_batch import REQUEST_HEADER_BYTES, WriteBatch
+from znoded.server.sessions.last_clients import LastClients
 from znoded.server.sessions.leases import Leases
 from znoded.server.sessions.live import LiveSession
 from znoded.server.state import ServerState
@@ -114,6 +115,7 @@ class Pipeline:
         limiter: Limiter,
         leases: Leases,
         handshake: Handshake,
+        clients: LastClients,
         hooks: Hooks,
     ) -> None:
         self._state = state
@@ -122,6 +124,7 @@ class Pipeline:
         self._limiter = limiter
         self._leases = leases
         self._handshake = handshake
+        self._clients = clients
         self._authenticator = Authenticator(state, limiter)
         self.flusher = Flusher(state.tree, state.stats)
         self.unread = UnreadOutput(state, limiter, reactor)
@@ -605,7 +608,9 @@ class Pipeline:
             self._decline_write(connection, xid)
             return
         live.closing = True
-        self._backend.propose_session(_next_command(connection, xid, Op.CLOSE_SESSION, b""))
+        self._backend.propose_session(
+            _next_command(connection, xid, Op.CLOSE_SESSION, self._clients.close_record(connection))
+        )
 
 
 def _next_command(connection: ClientConnection, xid: int, op: int, record: bytes) -> bytes:

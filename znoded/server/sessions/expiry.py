@@ -17,9 +17,12 @@ from znoded.net.reactor.interface import Reactor, wall_ms
 from znoded.net.reactor.periodic import Periodic
 from znoded.server.availability import Availability
 from znoded.server.backend import Backend
+from znoded.server.sessions.last_clients import LastClients
 from znoded.server.sessions.leases import Leases
+from znoded.server.sessions.live import LiveSession
 from znoded.server.sessions.reports import REPORTS_PER_TICK
 from znoded.server.state import ServerState
+from znoded.tree.history.endings import Ending, Reason
 from znoded.tree.proposals import commit_probe, expire_session
 
 #: The maximum number of sessions expired per check, so that a mass expiry does not hold up clients' writes.
@@ -37,6 +40,7 @@ class SessionClock:
         availability: Availability,
         backend: Backend,
         leases: Leases,
+        clients: LastClients,
         reactor: Reactor,
         has_unapplied: Callable[[], bool],
     ) -> None:
@@ -46,6 +50,7 @@ class SessionClock:
         self._availability = availability
         self._backend = backend
         self._leases = leases
+        self._clients = clients
         self._has_unapplied = has_unapplied
         self._tick_ms = state.sessions.step_ms * REPORTS_PER_TICK
         self._checked_ms = self._checked_zxid = 0
@@ -104,10 +109,14 @@ class SessionClock:
         """Propose the expiry of the sessions that had timed out at `due_ms` and have been silent since."""
         time_ms, term = wall_ms(), self._backend.term
         ended = self._sessions.due(due_ms, EXPIRIES_PER_CHECK)
-        commands = [expire_session(time_ms, live.session_id, live.attach, term) for live in ended]
+        commands = [expire_session(time_ms, live.session_id, live.attach, term, self._ending(live)) for live in ended]
         if commands and not self._backend.propose_ahead_of_reads(commands):
             self._sessions.reopen(ended)
             return
         for live in ended:
             if live.connection is not None:
                 live.connection.stop_reading()  # a reply would let the client rely on another full timeout
+
+    def _ending(self, live: LiveSession) -> Ending:
+        ending = self._clients.ending_at_timeout(live)
+        return ending._replace(reason=Reason.MOVED) if live.session_id in self._state.tree.moves.ending else ending

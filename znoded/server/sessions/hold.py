@@ -71,7 +71,7 @@ class ExpiryHold:
 
         It gets a full timeout after the last backlog, since its client may be pausing between two attempts.
         """
-        if self._backlog_ms is not None and not self._has_server(live, now_ms):
+        if self._backlog_ms is not None and not self.has_reported(live.server_id, live, now_ms):
             deadline_ms = min(self._backlog_ms + live.timeout_ms, deadline_ms + self._max_hold_ms)
         if deadline_ms > now_ms:
             self.total_count += live not in self._held
@@ -80,12 +80,12 @@ class ExpiryHold:
             self.forget(live)
         return deadline_ms
 
-    def _has_server(self, live: LiveSession, now_ms: int) -> bool:
-        """Return whether a session's process has reported without a gap of half its timeout since its last contact.
+    def has_reported(self, server_id: int, live: LiveSession, now_ms: int) -> bool:
+        """Return whether a process has reported without a gap of half a session's timeout since its last contact.
 
         Such a gap ends the lease, and makes a client leave. Its last pings may be read just after the gap.
         """
-        server, half_ms = self._servers.get(live.server_id), live.timeout_ms // 2
+        server, half_ms = self._servers.get(server_id), live.timeout_ms // 2
         if server is None or now_ms - server.reported_ms > half_ms:
             return False
         return not any(gap_ms > half_ms and end_ms + self._slack_ms > live.contact_ms for gap_ms, end_ms in server.gaps)

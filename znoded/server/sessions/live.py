@@ -6,14 +6,16 @@ log.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Iterator
+from collections.abc import Callable, Hashable, Iterable, Iterator
 from dataclasses import dataclass
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, NamedTuple
 from weakref import WeakValueDictionary
 
+from znoded.common.addresses import Address
 from znoded.common.session_reports import Activity
 from znoded.server.sessions.hold import ExpiryHold
 from znoded.server.sessions.reports import END_OF_TIME_MS, report_interval_ms, server_of
+from znoded.tree.history.endings import ending_in
 
 if TYPE_CHECKING:
     from znoded.server.connection import ClientConnection
@@ -34,11 +36,24 @@ class Reporter:
     sent_ms: int = 0  # by the sender's clock
 
 
+class LastClient(NamedTuple):
+    """A session's client, as the process with the id `server` last saw it. See `LastClients`."""
+
+    attach: int
+    server: int
+    contact_ms: int
+    #: The encoded `Ending` that the session has if its client does not return.
+    ending: bytes
+    #: At the client's own server: whether it uses the HTTP API, and its HTTP connection while that is open.
+    is_api: bool = False
+    channel: Hashable = None
+
+
 class LiveSession:
     """The local, unreplicated state of a session: its connection, its last contact and its expiry bookkeeping."""
 
     __slots__ = (
-        "address", "address_attach", "address_term", "attach", "proposed_attach", "bucket_ms", "closing", "connection",
+        "attach", "proposed_attach", "bucket_ms", "client", "closing", "connection",
         "former", "contact_ms", "is_resuming", "late_ms", "outages", "restarted_ms", "session_id", "silence_slot_ms",
         "timeout_ms", "reporter", "reporter_offset_ms", "server",
     )  # fmt: skip
@@ -60,8 +75,14 @@ class LiveSession:
         self.closing = False
         self.bucket_ms = 0  # the current expiry bucket; entries in other buckets are stale
         self.silence_slot_ms = 0  # likewise, the current slot in the `SilenceTimer`
-        # For the expiry log: the client's address, the attach that it belongs to, and the term it was last reported in.
-        self.address, self.address_attach, self.address_term = "", 0, 0
+        self.client: LastClient | None = None  # does not count while there is a `connection`
+
+    @property
+    def address(self) -> str:
+        """The address of this session's last client, or "" if this process does not know it."""
+        if self.connection is not None:
+            return str(Address(self.connection.host, self.connection.port))
+        return ending_in(self.client.ending).address if self.client else ""
 
     @property
     def silent_since_ms(self) -> int:
