@@ -15,7 +15,7 @@ from znoded.access.operator import OperatorAccess
 from znoded.access.viewer import Viewers
 from znoded.admin.ui.tree import WINDOW
 from znoded.api.reads import SLICE
-from znoded.cli.lock.locks import _queues
+from znoded.cli.lock.found_locks import LockFinder
 from znoded.cli.subtree.tree_reader import Znode
 from znoded.config import parse
 from znoded.recipes.names import Queue
@@ -163,8 +163,8 @@ def test_every_view_of_a_queue_agrees(member, names, states, first):
     def read(paths, full):
         return [Znode(path, parsed_stat(member.member.tree.nodes[path.encode()])) for path in paths]
 
-    ((_, queue),) = _queues(SimpleNamespace(read=read), {"/l": sorted(names)})
-    assert [(each.name, state) for each, state in queue] == expected
+    [found] = LockFinder(SimpleNamespace(read=read, listings=list)).find({"/l": sorted(names)})
+    assert [(each.name, state) for each, state in found.queue] == expected
 
     info = member.done("lock/info", {"lock": "/l"})
     assert [each["key"] for each in info["readers"] or filter(None, [info["holder"]])] == holding

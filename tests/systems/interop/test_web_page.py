@@ -281,7 +281,7 @@ def test_a_kazoo_semaphore_shows_its_leases_as_holders_and_its_lock_as_waiters(p
     expect(rows).to_have_text([re.compile("^/pool/kazooKazoo semaphoreone and 1 more.*1$")])
     for place in "locks/pool/kazoo-__lock__", "locks/pool/kazoo":
         page.goto(url(server, place))
-        expect(rows).to_contain_text(["holderone", "holdertwo", "waitingb'three'"])  # as Kazoo stores it
+        expect(rows).to_contain_text(["holderone", "holdertwo", "waitingthree"])
     first.release()
     waiter.join()
     expect(rows).to_have_text([re.compile("holdertwo"), re.compile("holderthree")])

@@ -3,30 +3,30 @@
 from __future__ import annotations
 
 import base64
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from contextlib import suppress
+from functools import partial
 from itertools import islice
 from typing import Any
 
 from znoded.admin.listener.route import Answer, Call
 from znoded.admin.routes.client_addresses import ClientAddresses
-from znoded.admin.ui.semaphores import semaphore_at
+from znoded.admin.routes.past_locks import present_children
 from znoded.admin.ui.tree import path_of
 from znoded.admin.ui.views import filter_paths, tree_view
 from znoded.api.items import session_id_of, text_of
 from znoded.api.locks.locks import Locks
 from znoded.api.reads import SLICE, Reads, ZnodeReader, first_paths
-from znoded.common.lock_queue import DELAYED, HOLDS, Contender, recipe_of
+from znoded.common.lock_queue import DELAYED, HOLDS, Contender, LockQueue
+from znoded.common.lock_reading import Reading, Site, shortened, site_at, site_of, witness_of
 from znoded.net.http.errors import RouteError
-from znoded.tree.paths import parent_of
 from znoded.tree.sessions import as_long
 from znoded.tree.visibility import Visibility
-from znoded.tree.znode import czxid_of, data_of, parsed_stat
+from znoded.tree.znode import czxid_of, data_of, owner_of, parsed_stat
 
-#: Limits of a response: locks, contenders per queue, and bytes per contender's value.
+#: Limits of a response: locks, and contenders per queue.
 LOCKS_SHOWN = 100
 CONTENDERS_SHOWN = 200
-VALUE_BYTES_SHOWN = 256
 #: A search for locks is cached for this multiple of its duration, which bounds its share of the reactor's time.
 REUSE_FACTOR = 20
 
@@ -81,29 +81,35 @@ class LockViews:
     async def _describe_lock(self, path: bytes, reader: ZnodeReader, count: int) -> Answer:
         """Describe a lock or semaphore. Raises RouteError if it is gone, or the caller may not list its contenders."""
         tree = self.reads.tree
-        semaphore = semaphore_at(tree, path)
-        queue = await self._locks.queues.of(semaphore.waiters if semaphore else path)
+        site = site_at(path, partial(present_children, tree))
+        queues: list[LockQueue] = [await self._locks.queues.of(site.queue)]
         reader.current(path)  # the ACL may have changed meanwhile
-        if semaphore:
-            for parent in filter(tree.nodes.__contains__, (semaphore.leases, semaphore.waiters)):
-                reader.current(parent)
-            queue = semaphore.queue(tree, queue)
-        paths = first_paths((contender.path for contender, _ in queue.states()), CONTENDERS_SHOWN)
-        states, holders = list(islice(queue.states(), len(paths))), list(queue.holders())
-        is_timed = holders and not semaphore and reader.may_read(holders[0].path)
+        if site.leases is not None:
+            for folder in filter(tree.nodes.__contains__, site.folders):
+                reader.current(folder)
+            queues.append(self._leases(site, tuple(tree.children.get(site.leases, ()))))
+        lock = Reading(site, queues, lambda each: owner_of(tree.nodes[each]))
+        paths = first_paths((contender.path for contender, _ in lock.states()), CONTENDERS_SHOWN)
+        states, holders = list(islice(lock.states(), len(paths))), list(lock.holders())
+        is_timed = holders and not site.semaphore and reader.may_read(holders[0].path)
         # The overview has one contender, which must be a holder if there is any.
         shown = [(holders[0], HOLDS)] if holders and count == 1 else states[:count]
         return {
-            "path": text_of(queue.lock),
-            "recipe": semaphore.recipe if semaphore else next(filter(None, map(recipe_of, paths)), None),
-            "length": queue.count + sum(state == DELAYED for _, state in states),
+            "path": text_of(site.path),
+            "recipe": lock.recipe(paths),
+            "length": lock.count + sum(state == DELAYED for _, state in states),
             "holders": len(holders),
-            "waiting": queue.count - len(holders),
+            "waiting": lock.count - len(holders),
             "held_since_ms": self._locks.held_since_ms(holders[0]) if is_timed else None,
-            "queue": [self._contender(*each, reader) for each in shown],
+            "queue": [self._contender(site, *each, reader) for each in shown],
         }
 
-    def _contender(self, contender: Contender, state: str, reader: ZnodeReader) -> Answer:
+    def _leases(self, site: Site, paths: Sequence[bytes]) -> LockQueue:
+        nodes = self.reads.tree.nodes
+        leases = (site.contender(path, czxid_of(nodes[path]), owner_of(nodes[path])) for path in paths)
+        return LockQueue(sorted(filter(None, leases)))
+
+    def _contender(self, site: Site, contender: Contender, state: str, reader: ZnodeReader) -> Answer:
         tree = self.reads.tree
         shown: Answer = {"path": text_of(contender.path), "state": state}
         if not reader.may_read(contender.path):
@@ -112,7 +118,7 @@ class LockViews:
         stat = parsed_stat(node)
         return shown | {
             "token": str(contender.token),
-            "value": base64.b64encode(data_of(node)[:VALUE_BYTES_SHOWN]).decode(),
+            "value": base64.b64encode(shortened(site.identifier(contender.path, data_of(node)))).decode(),
             "session": session_id_of(stat.ephemeral_owner),
             "since_ms": stat.ctime,
         }
@@ -132,10 +138,9 @@ class LockViews:
         return self._cached_paths
 
     def _lock_of(self, ephemeral: bytes) -> bytes | None:
-        parent = parent_of(ephemeral)
-        if semaphore := semaphore_at(self.reads.tree, parent):
-            return semaphore.path
-        return parent if recipe_of(ephemeral) else None
+        witness = witness_of(ephemeral)
+        site = site_of(ephemeral, present_children(self.reads.tree, witness) if witness else None)
+        return site.path if site else None
 
     def _ephemerals(self) -> Iterator[bytes]:
         """Yield every ephemeral's path. A session without any yields b"", so that the caller can pause regularly."""

@@ -12,6 +12,7 @@ import click
 
 from znoded.cli.connection.kazoo_errors import ERRORS
 from znoded.cli.connection.options import path_argument
+from znoded.cli.lock.found_locks import FoundLock, LockFinder
 from znoded.cli.output import (
     Coloured,
     Name,
@@ -23,12 +24,10 @@ from znoded.cli.output import (
     time_text,
     value_fields,
 )
-from znoded.cli.subtree.paths import child_path
 from znoded.cli.subtree.reader_options import reader_options
 from znoded.cli.subtree.tree_reader import TreeReader, Znode, report_denied
 from znoded.cli.subtree.walk import Walk
-from znoded.common.lock_queue import DELAYED, HOLDS, WAITS, recipe_of
-from znoded.recipes.names import Queue
+from znoded.common.lock_queue import DELAYED, HOLDS, WAITS
 
 #: An error message names only so many of a lock's shared holders.
 NAMED_HOLDERS = 3
@@ -45,23 +44,23 @@ _COLOURS = {HOLDS: "green", WAITS: "", DELAYED: "yellow"}
 def locks(tree: TreeReader, path: str, waiters: bool, as_json: bool) -> int:
     """Show the locks and elections of Kazoo, Curator and znoded in a subtree: holder, token, since when, waiters."""
     walk = Walk(tree, path, system=False, label="reading")
-    found, walked = list[tuple[str, list[tuple[Znode, str]]]](), iter(walk)
+    found, finder, walked = list[FoundLock](), LockFinder(tree), iter(walk)
     while batch := list(islice(walked, tree.batch_size)):
-        found += _queues(tree, {znode.path: names for znode, names in batch if names})
-    found.sort(key=lambda each: _natural_order(each[0]))
+        found += finder.find({znode.path: names for znode, names in batch if names})
+    found.sort(key=lambda each: _natural_order(each.path))
     if as_json:
-        print_json([_fields(lock, queue) for lock, queue in found])
+        print_json(list(map(_fields, found)))
     else:
-        rows = (row for lock, queue in found for row in _rows(lock, queue, waiters))
+        rows = (row for lock in found for row in _rows(lock, waiters))
         print_table(("LOCK", "STATE", "OWNER", "TOKEN", "QUEUED", "SESSION", "WAITERS"), rows)
-    return report_denied(tree, walk.denied)
+    return report_denied(tree, list(dict.fromkeys(walk.denied + finder.denied)))
 
 
 def holders_hint(tree: TreeReader, path: str) -> str:
     """Return a suffix for an error message that says who holds the lock at `path`, or "" if that is unknown."""
     with suppress(click.ClickException, *ERRORS):
-        for _, queue in _queues(tree, {path: tree.children(path)}):
-            holders = [_holder_text(znode, state) for znode, state in queue if state != WAITS]
+        for lock in LockFinder(tree).find({path: tree.children(path)}):
+            holders = [_holder_text(znode, state) for znode, state in lock.queue if state != WAITS]
             more = f" and {len(holders) - NAMED_HOLDERS} more" if holders[NAMED_HOLDERS:] else ""
             return f"; it is held by {', '.join(holders[:NAMED_HOLDERS])}{more}" if holders else ""
     return ""
@@ -83,44 +82,23 @@ def _owner(znode: Znode) -> str:
     return preview(znode.value) if znode.value else Name(znode.name)
 
 
-def _queues(tree: TreeReader, children: dict[str, list[str]]) -> Iterator[tuple[str, list[tuple[Znode, str]]]]:
-    """Yield the parents that are locks, each with its contenders in order and their states, even unreadable ones."""
-    queues = {
-        parent: _states(parent, names)
-        for parent, names in children.items()
-        if any(recipe_of(name.encode()) for name in names)
-    }
-    found = {znode.path: znode for znode in tree.read((path for each in queues.values() for path in each), full=True)}
-    persistent = {path for path, znode in found.items() if znode.stat and not znode.stat.ephemeral_owner}
-    for lock, states in queues.items():
-        if not persistent.isdisjoint(states):  # they are no contenders, so nobody waits for them
-            states = _states(lock, [name for name in children[lock] if child_path(lock, name) not in persistent])
-        queue = [(found[path], state) for path, state in states.items() if path in found]
-        if any(recipe_of(each.path.encode()) for each, _ in queue):
-            yield lock, queue
-
-
-def _states(lock: str, names: list[str]) -> dict[str, str]:
-    return {child_path(lock, each.name): state for each, state in Queue(names).states()}
-
-
-def _rows(lock: str, queue: list[tuple[Znode, str]], with_waiters: bool) -> Iterator[tuple[object, ...]]:
-    waiting = sum(state == WAITS for _, state in queue)
-    for znode, state in queue:
+def _rows(lock: FoundLock, with_waiters: bool) -> Iterator[tuple[object, ...]]:
+    waiting = sum(state == WAITS for _, state in lock.queue)
+    for znode, state in lock.queue:
         if state == WAITS and not with_waiters:
             continue
         stat = znode.stat
         details = (stat.czxid, time_text(stat.ctime), session_text(stat.ephemeral_owner)) if stat else (None,) * 3
-        yield lock, Coloured(state, _COLOURS[state]), _owner(znode), *details, None if state == WAITS else waiting
+        waiters = None if state == WAITS else waiting
+        yield lock.path, Coloured(state, _COLOURS[state]), _owner(znode), *details, waiters
 
 
-def _fields(lock: str, queue: list[tuple[Znode, str]]) -> dict[str, Any]:
+def _fields(lock: FoundLock) -> dict[str, Any]:
     contenders = []
-    for znode, state in queue:
+    for znode, state in lock.queue:
         contender: dict[str, object] = {"name": znode.name, "state": state}
         if stat := znode.stat:
             contender |= {"token": stat.czxid, "since_ms": stat.ctime, "session": session_text(stat.ephemeral_owner)}
             contender |= value_fields(znode.value)
         contenders.append(contender)
-    recipe = next(filter(None, (recipe_of(znode.path.encode()) for znode, _ in queue)))
-    return {"path": lock, "recipe": recipe, "contenders": contenders}
+    return {"path": lock.path, "recipe": lock.recipe, "contenders": contenders}
