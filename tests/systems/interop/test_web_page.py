@@ -190,7 +190,7 @@ def test_a_subtrees_changes_name_their_authors_to_operators_and_the_command_that
     sign_in_as_operator(page, server)
     expect(rows.nth(1)).to_contain_text(f"digest:<b>eve127.0.0.1 · 0x{client.client_id[0]:x}")
     expect(main).to_contain_text("/changed/closed/inner")
-    rows.nth(1).get_by_role("link").click()
+    rows.nth(1).get_by_role("link", name="/changed/").click()
     page.get_by_role("link", name="History").click()
     expect(page.locator(".facts").first).to_contain_text("digest:<b>eve")
     expect(page.locator(".facts").first).not_to_contain_text("znoded revert")  # it would bring back one znode of 31

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable
 
 from znoded.admin.listener.route import Answer, Call
-from znoded.admin.ui.views import caseless, tree_view
+from znoded.admin.ui.views import caseless, filter_text, tree_view
 from znoded.api.items import text_of
 from znoded.api.reads import Reads, ZnodeReader
 from znoded.tenants.metrics import TenantUsage
@@ -28,7 +28,7 @@ class TenantViews:
 
         The caller must be able to learn the name: from a list of children, or from its own role in the tenant.
         """
-        tree, wanted = self.reads.tree, caseless(call.text("filter"))
+        tree, wanted = self.reads.tree, filter_text(call.text("filter"))
         by_name = {} if tree.tenants is None else tree.tenants.by_name
         reader = ZnodeReader(self.reads, call.viewer.identities)
         may_list = reader.may_read(b"/") or reader.may_read(ROOT)

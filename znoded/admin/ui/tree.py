@@ -86,7 +86,7 @@ class TreeViews:
             if child in tree.nodes
         ]
         index = bisect_left(found, path.rstrip(b"/") + b"/" + call.text("locate"))
-        return {"total": len(found), "offset": offset, "children": rows, "place": index}
+        return {"total": len(found), "unfiltered": len(ordered), "offset": offset, "children": rows, "place": index}
 
 
 def _child_acl(parent: Acls, identities: Identities) -> list[Answer] | None:

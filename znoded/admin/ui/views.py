@@ -70,11 +70,17 @@ def caseless(text: bytes) -> str:
     return normalize("NFKC", text.decode(errors="replace")).casefold()
 
 
+def filter_text(text: bytes) -> str:
+    """Return what a filter looks for: its `text` without case, and without the white space that a paste may add."""
+    wanted = caseless(text)
+    return wanted.strip() or wanted
+
+
 async def filter_paths(reads: Reads, paths: Sequence[bytes], text: bytes, start: int = 0) -> Sequence[bytes]:
     """Return the paths for which `path[start:]` contains `text`, ignoring case. Lets other work run meanwhile."""
     if not text:
         return paths
-    wanted = caseless(text)
+    wanted = filter_text(text)
     found: list[bytes] = []
     for first in range(0, len(paths), SLICE):
         found += [path for path in paths[first : first + SLICE] if wanted in caseless(path[start:])]

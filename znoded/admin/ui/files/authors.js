@@ -1,15 +1,16 @@
 // Describes a change in the history lists: its kind, its ACLs, its author, and the command that undoes it.
 
-import { badge, h, note } from "./dom.js";
+import { badge, h, href, note } from "./dom.js";
 import { permissions } from "./format.js";
 
 const KINDS = { created: ["created", "good"], deleted: ["deleted", "bad"], data_changed: ["changed", "accent"] };
 const CAUSES = {
-  client: "a client", api: "a client of the HTTP API", close: "the close of a session", expiry: "the expiry of a session",
+  client: "a client", api: "a client of the HTTP API",
   ttl: "the end of a TTL", container: "the removal of an empty container", lock_delay: "the end of a lock-delay",
   zookeeper: "a client of ZooKeeper", server: "the cluster",
 };
-const ABOUT_EPHEMERALS = ["close", "expiry", "lock_delay"];
+const SESSION_ENDS = ["close", "expiry"];
+const ABOUT_EPHEMERALS = [...SESSION_ENDS, "lock_delay"];
 
 export const kindBadge = ({ kind }) => badge(...(KINDS[kind] ?? [kind.replace("acl_", "ACL "), "warn"]));
 
@@ -20,11 +21,17 @@ export function bothAcls({ kind, previous, current }) {
   return kind === "acl_changed" ? [["ACL before", shown(previous)], ["ACL after", shown(current)]] : [];
 }
 
+function causeText({ cause, reason_text: reason, ended_by: by }) {
+  if (!SESSION_ENDS.includes(cause)) return CAUSES[cause] ?? cause;
+  return `the end of a session${reason ? `: ${reason}` : ""}${by ? ` (${by})` : ""}`;
+}
+
 export function author({ author: known }) {
   if (!known) return h("span.muted", "an unknown author");
   const logins = (known.logins ?? []).map((login) => h("div.mono", login));
-  const origin = [known.address, known.session].filter(Boolean).join(" · ");
-  return [!(known.cause === "client" && logins.length) && h("div", CAUSES[known.cause] ?? known.cause), logins, origin && h("div.muted", origin)].flat();
+  const { address, session } = known;
+  const origin = (address || session) && h("div.muted", {}, address, address && session && " · ", session && h("a", { href: href("sessions", `/${session}`) }, session));
+  return [!(known.cause === "client" && logins.length) && h("div", causeText(known)), logins, origin].flat();
 }
 
 export const revertNote = () => note("znoded revert lists all that it would change, and asks first. Add your --profile or --hosts.");
@@ -51,14 +58,4 @@ export function revertCommand(change, path, first = change.revision) {
     ? [" --deleted-only", "Also brings back every other znode deleted here since."]
     : ["", "Also undoes every other change since, of this znode and of all below it."];
   return h("div", h("code.command", `znoded revert ${quoted(path)} `, h("span.option", `--to ${BigInt(first) - 1n}${option}`)), h("div.caveat", others));
-}
-
-/** Wrap `load` to repeat its last response while text in `element` is selected, so that a command stays put while it is copied. */
-export function heldWhileSelected(element, load) {
-  let last;
-  const isSelected = () => !getSelection().isCollapsed && element.contains(getSelection().anchorNode);
-  return async () => {
-    const answer = await load();
-    return (last = last && isSelected() ? last : answer);
-  };
 }

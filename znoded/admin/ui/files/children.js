@@ -21,25 +21,61 @@ export const forgetPlaces = () => places.clear();
 const folded = (text) => text.normalize("NFKC").toUpperCase();
 
 const KEYS = ["ArrowDown", "ArrowUp", "PageDown", "PageUp", "End", "Home", "ArrowLeft", "ArrowRight", "Enter"];
+const LEAVE_FILTER = ["ArrowDown", "Enter", "Escape"];
 // Keys wait here until the rows that they act on are loaded, even those of the next list.
 const keys = [];
-// The URL fragment that a key has opened, until its list appears.
+// The URL fragment that is being opened, until its list appears.
 let opening = null;
 
+/** Keep a key for the list. A `/` and the text after it wait too if they follow other keys, since those may open another list. */
 function enqueue(event) {
-  if (event.altKey || event.ctrlKey || event.metaKey || !KEYS.includes(event.key)) return;
+  const isText = (event.key === "/" && keys.length > 0) || (keys.includes("/") && (event.key.length === 1 || event.key === "Backspace"));
+  if (event.altKey || event.ctrlKey || event.metaKey || !(isText || KEYS.includes(event.key))) return;
   event.preventDefault();
   if (!(event.repeat && keys.length)) keys.push(event.key);
 }
 
-document.addEventListener("keydown", (event) => event.target === document.body && opening === location.hash && enqueue(event));
+/**
+ * Build the card for a list of children, and return it with `list(path, selected)`, which fills it.
+ * Its filter and its keys work at once, also before it is known whose children to list.
+ */
+export function childrenCard(page) {
+  opening = location.hash;
+  page.signal.addEventListener("abort", () => {
+    if (opening !== location.hash) keys.length = 0; // the user went elsewhere, and not by one of these keys
+  });
+  let typed = null; // the filter's text, if it was typed before there was a list
+  const filter = searchBox("Filter children", () => (typed = filter.value));
+  const card = h("section.card.children", h("h2", "Children"), filter, h("div.list", h("p.note", "Loading…")));
+  document.addEventListener("keydown", (event) => event.target === document.body && opening && enqueue(event), { signal: page.signal });
+  filter.addEventListener("keydown", (event) => {
+    if (!LEAVE_FILTER.includes(event.key)) return;
+    event.preventDefault();
+    event.stopPropagation();
+    if (opening) filter.blur();
+    else card.lastChild.focus();
+  });
 
-/** Build the list of the children of `path`, with the child `selected` highlighted. */
-export function childList(page, path, selected) {
+  let listing = null;
+  function list(path, selected) {
+    const text = listing ? null : typed;
+    listing?.abort();
+    listing = new AbortController();
+    const [heading, box] = childList(page.until(listing.signal), path, selected, filter, text);
+    card.firstChild.replaceWith(heading);
+    card.lastChild.replaceWith(box);
+  }
+  return { card, list };
+}
+
+/** Build the heading and the list of the children of `path`, with the child `selected` highlighted. */
+function childList(page, path, selected, filter, typed) {
   const place = places.get(path) ?? { ...START };
   if (selected && !folded(selected).includes(folded(place.filter))) Object.assign(place, START);
   place.name = selected || place.name;
-  if (opening !== location.hash) [opening, keys.length] = [null, 0];
+  if (typed !== null) Object.assign(place, START, { filter: typed });
+  else filter.value = place.filter;
+  if (typed === null && document.activeElement === filter) filter.select(); // what is typed next replaces the remembered text
   places.delete(path);
   places.set(path, place);
   if (places.size > PLACES) places.delete(places.keys().next().value);
@@ -51,17 +87,16 @@ export function childList(page, path, selected) {
   const spacer = h("div", rows);
   const total = h("span.muted");
   const box = h("div.list", { tabindex: 0, role: "listbox", "aria-label": `Children of ${path}`, onscroll: scrolled, onkeydown: pressed }, spacer);
-  const filter = searchBox("Filter children", () => {
-    Object.assign(place, START, { filter: filter.value });
+  filter.addEventListener("input", () => {
     keys.length = 0;
+    applyFilter();
+  }, { signal: page.signal });
+
+  function applyFilter() {
+    Object.assign(place, START, { filter: filter.value });
     box.scrollTop = 0;
     reload();
-  }, place.filter);
-  filter.addEventListener("keydown", (event) => {
-    if (!["ArrowDown", "Enter", "Escape"].includes(event.key)) return;
-    event.preventDefault();
-    box.focus();
-  });
+  }
 
   const fitting = () => Math.floor(box.clientHeight / ROW_PX);
   const lastFirst = () => Math.max(answer.total - fitting(), 0);
@@ -121,12 +156,23 @@ export function childList(page, path, selected) {
     if (location.hash !== before) opening = location.hash;
   }
 
+  /** Do to the filter what the browser would have done with a key that had to wait. */
+  function type(key) {
+    if (LEAVE_FILTER.includes(key)) return box.focus();
+    if (KEYS.includes(key)) return;
+    const kept = filter.value.slice(0, filter.selectionStart);
+    filter.value = key === "Backspace" ? kept.slice(0, -1) : kept + key;
+    applyFilter();
+  }
+
   /** Carry out the waiting keys, up to the first that needs rows which are not here yet. */
   function runKeys() {
     const steps = { ArrowDown: 1, ArrowUp: -1, PageDown: fitting(), PageUp: -fitting(), End: Infinity, Home: -Infinity };
     for (; keys.length && !opening; keys.shift()) {
-      if (keys[0] === "ArrowLeft") open(parentOf(path));
-      else if (!answer) continue;
+      if (document.activeElement === filter) type(keys[0]);
+      else if (keys[0] === "/") filter.focus(), filter.select();
+      else if (keys[0] === "ArrowLeft") open(parentOf(path));
+      else if (!answer || !KEYS.includes(keys[0])) continue;
       else if (answer.filter !== place.filter) return;
       else if (keys[0] in steps) {
         setCursor(place.cursor + steps[keys[0]]);
@@ -156,7 +202,7 @@ export function childList(page, path, selected) {
     const wasInView = place.cursor >= place.first && place.cursor < place.first + fitting();
     const oldCursor = place.cursor;
     [answer, awaitsRows] = [fresh, false];
-    update(total, count(answer.total));
+    update(total, answer.filter ? `${count(answer.total)} of ${count(answer.unfiltered)}` : count(answer.total));
     spacer.style.height = `${Math.min(answer.total * ROW_PX, TALLEST_PX)}px`;
     if (isFirst) box.scrollTop = place.scrollTop;
     Object.assign(place, { scrollTop: box.scrollTop, first: Math.min(place.first, lastFirst()) });
@@ -181,5 +227,5 @@ export function childList(page, path, selected) {
     return refusal(error);
   });
   const up = path !== "/" && h("a.up", { href: href("tree", parentOf(path)), "aria-label": "Up one level" }, "‹");
-  return h("section.card.children", h("h2", up, h("a.name", { href: href("tree", path) }, path), total), filter, box);
+  return [h("h2", up, h("a.name", { href: href("tree", path) }, path), total), box];
 }

@@ -1,7 +1,8 @@
 // The Cluster tab: members, proxies, sizes, and charts of what was measured since the page was opened.
 
 import { SPANS_S, chart } from "./chart.js";
-import { badge, card, empty, h, note, table, update } from "./dom.js";
+import { Refused } from "./data.js";
+import { badge, card, empty, h, note, refusal, table, update } from "./dom.js";
 import { count, duration, latency, plural, rounded, size } from "./format.js";
 
 export const title = "Cluster";
@@ -11,6 +12,7 @@ const GAP_MS = 15000;
 const SHOWN_PROXIES = 200;
 let samples = [];
 let latest = null;
+let failure = null; // why `latest` is out of date, if it is
 let report = null;
 let redraw = () => {};
 
@@ -37,7 +39,13 @@ export function record(view) {
     }
     samples = [...samples.filter((each) => at - each.at < KEPT_MS), sample];
   }
-  latest = view;
+  [latest, failure] = [view, null];
+  redraw();
+}
+
+/** Record that `ui/api/cluster` failed. Until the next response, nobody is shown as the leader or as connected. */
+export function recordFailure(error) {
+  failure = error;
   redraw();
 }
 
@@ -46,6 +54,8 @@ export function recordReport(answer) {
   report = answer;
   redraw();
 }
+
+const unknown = () => h("span.muted", "unknown");
 
 function warnings() {
   return card("Warnings", report.warnings.map(({ kind, message }) => note([badge(kind, "warn"), ` ${message}`])));
@@ -78,13 +88,16 @@ function members(view) {
     const isSelf = member.number === view.member;
     const leads = member.leads && view.has_leader;
     const role = member.phase === "voter" ? "follower" : member.phase;
-    return [
-      [h("b", `Member ${member.number}`), isSelf && h("span.muted", " (this one)")],
+    const name = [h("b", `Member ${member.number}`), isSelf && h("span.muted", " (this one)")];
+    const state = failure ? [badge(member.phase), isSelf ? badge("no answer", "bad") : unknown()] : [
       leads ? badge("leader", "accent") : badge(view.has_leader ? role : member.phase),
       [member.connected ? badge("connected", "good") : badge("unreachable", "bad"), member.blocks && member.blocks !== "not connected" && ` ${member.blocks}`,
         ...(member.unfit ? [" ", badge("unfit", "warn"), ` ${member.unfit}`] : [])],
+    ];
+    return [
+      name, ...state,
       ...more.map(([, valueOf]) => valueOf(member) ?? h("span.muted", "–")),
-      member.lag_entries === null ? h("span.muted", "–") : `${count(member.lag_entries)} entries`,
+      failure || member.lag_entries === null ? h("span.muted", "–") : `${count(member.lag_entries)} entries`,
       h("span.mono", member.client),
       h("span.mono", member.peer),
     ];
@@ -94,7 +107,7 @@ function members(view) {
 }
 
 function upstreams({ proxy }) {
-  const state = (address) => (address === proxy.upstream ? badge("in use", "good") : h("span.muted", "not in use"));
+  const state = (address) => (failure ? unknown() : address === proxy.upstream ? badge("in use", "good") : h("span.muted", "not in use"));
   return card("Upstreams", table(["Address", "State"], proxy.upstreams.map((address) => [h("span.mono", address), state(address)])),
     note("For the members and all proxies of the cluster, open this page at a member."));
 }
@@ -103,7 +116,7 @@ function cells({ proxy }) {
   const known = (cell, text) => (cell.cluster ? text : h("span.muted", "–"));
   const rows = proxy.cells.map((cell) => [
     cell.name === proxy.cell ? [h("b", cell.name), h("span.muted", " (shown here)")] : h("a", { href: `../${cell.name}/` }, cell.name),
-    cell.fault ? [badge("not served", "bad"), ` ${cell.fault}`] : badge("served", "good"),
+    failure ? unknown() : cell.fault ? [badge("not served", "bad"), ` ${cell.fault}`] : badge("served", "good"),
     known(cell, latency(cell.lag_ms / 1000)), known(cell, count(cell.tenants)), known(cell, count(cell.znodes)), count(cell.connections),
   ]);
   return card("Cells", table(["Cell", "State", "Lag", "Tenants", "Znodes", "Connections"], rows));
@@ -121,8 +134,9 @@ function proxies(view) {
 
 function firstTile(view) {
   const { proxy } = view;
-  if (proxy) return ["Mode", "Proxy", proxy.upstream ? `lag ${latency(proxy.lag_ms / 1000)}, ${plural(proxy.changes, "upstream change")}` : "no upstream"];
+  if (proxy) return ["Mode", "Proxy", failure ? "no answer" : proxy.upstream ? `lag ${latency(proxy.lag_ms / 1000)}, ${plural(proxy.changes, "upstream change")}` : "no upstream"];
   if (view.standalone) return ["Mode", "Standalone", "one member, no failover"];
+  if (failure) return ["Leader", "Unknown", "this member does not answer"];
   return ["Leader", view.has_leader ? `Member ${view.cluster.leader}` : "None", `term ${view.cluster.term ?? "unknown"}, ${plural(view.leader_changes, "change")}`];
 }
 
@@ -140,10 +154,11 @@ function tiles(view) {
 }
 
 function render(view) {
+  if (failure instanceof Refused || (failure && !view?.serving)) return h("section.card", refusal(failure));
   if (!view) return note("Loading…");
   if (!view.serving && view.proxy) return [view.proxy.cells && cells(view), upstreams(view)];
   if (!view.serving) return h("section.card", empty("Starting", "Members and charts appear when this member serves."));
-  return [report?.warnings.length > 0 && warnings(), view.proxy?.cells && cells(view), tiles(view), view.proxy ? upstreams(view) : !view.standalone && members(view), view.proxies.length > 0 && proxies(view), h("div.charts",
+  return [!failure && report?.warnings.length > 0 && warnings(), view.proxy?.cells && cells(view), tiles(view), view.proxy ? upstreams(view) : !view.standalone && members(view), !failure && view.proxies.length > 0 && proxies(view), h("div.charts",
     chart(`Requests per second ${here(view)}`, samples, { reads: (s) => s.reads.rate, writes: (s) => s.writes.rate }, rounded, 10),
     chart("Request latency, p99", samples, { reads: (s) => s.reads.p99, writes: (s) => s.writes.p99 }, latency, 0.001),
     !view.proxy && chart("Log latency, p99", samples, { commit: (s) => s.commits.p99, fsync: (s) => s.fsyncs.p99 }, latency, 0.001))];

@@ -1,19 +1,25 @@
 // Requests to the member, and polling.
 
+import { adviceFor, withoutOptions } from "./advice.js";
+
 const TIMEOUT_MS = 10000;
 const WRITE_TIMEOUT_MS = 30000;
 const INTERVAL_MS = 1000;
 const SLOWEST_MS = 10000;
 // After a slow response, polling waits this multiple of its duration, so that open pages cannot keep a member busy.
 const BACKOFF = 5;
+const NO_ANSWER = "The server does not answer.";
 
-export const identity = { authorization: null, maxBytes: 0 };
+// `ended` says why the last sign-in is no longer valid, until the user signs in again or goes on without.
+export const identity = { authorization: null, maxBytes: 0, ended: null };
 
 /** The member answered with an error. Any other exception of `get` means that it did not answer. */
 export class Refused extends Error {
   constructor(status, { error, code }) {
-    super(error?.message ?? error ?? `HTTP status ${status}`);
-    Object.assign(this, { status, code: error?.code ?? code, action: error?.action });
+    super(withoutOptions(error?.message ?? error ?? `HTTP status ${status}`));
+    Object.assign(this, { status, code: error?.code ?? code });
+    this.advice = adviceFor(this.code, error?.action);
+    this.needsSignIn = status === 401 || this.code === "auth_failed";
   }
 }
 
@@ -26,9 +32,11 @@ async function request(route, query, authorization, signal, body) {
     headers: { ...(authorization && { authorization }), ...(body && { "content-type": "application/json" }) },
     cache: "no-store",
     signal,
-  });
-  if (!response.ok) throw new Refused(response.status, await response.json());
-  return response;
+  }).catch(() => Promise.reject(new Error(NO_ANSWER)));
+  if (response.ok) return response;
+  const refused = new Refused(response.status, await response.json().catch(() => ({})));
+  const isFromGateway = !refused.code && refused.status >= 500;
+  throw isFromGateway ? new Error(NO_ANSWER) : refused;
 }
 
 export async function get(route, query = {}, authorization = identity.authorization, signal = AbortSignal.timeout(TIMEOUT_MS)) {
@@ -44,8 +52,7 @@ export async function write(op, mzxid) {
     const response = await request("ui/api/txn", {}, identity.authorization, AbortSignal.timeout(WRITE_TIMEOUT_MS), body);
     return (await response.json()).succeeded;
   } catch (error) {
-    const isFromGateway = !error.code && error.status >= 500;
-    if (error instanceof Refused && error.code !== "outcome_unknown" && !isFromGateway) throw error;
+    if (error instanceof Refused && error.code !== "outcome_unknown") throw error;
     throw new Unanswered("No result came, so the write may or may not be committed. Try again: it is never applied twice.");
   }
 }

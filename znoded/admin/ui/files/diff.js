@@ -20,18 +20,20 @@ function middle(old, fresh) {
       common[i][j] = old[i] === fresh[j] ? common[i + 1][j + 1] + 1 : Math.max(common[i + 1][j], common[i][j + 1]);
     }
   }
+  // With all removed lines first, those of a long block would leave no room for the added ones.
+  const alternates = (i, j) => (isLarge ? distance(old, i, fresh[j]) === distance(fresh, j, old[i]) : old.length > SHOWN_LINES / 2 && common[i + 1][j + 1] === common[i][j]);
   const lines = [];
   let [i, j] = [0, 0];
   while (i < old.length && j < fresh.length) {
     if (old[i] === fresh[j]) lines.push([" ", old[i++]]), j++;
-    else if (isLarge && distance(old, i, fresh[j]) === distance(fresh, j, old[i])) lines.push(["-", old[i++]], ["+", fresh[j++]]);
+    else if (alternates(i, j)) lines.push(["-", old[i++]], ["+", fresh[j++]]);
     else if (isLarge ? distance(old, i, fresh[j]) < distance(fresh, j, old[i]) : common[i + 1][j] >= common[i][j + 1]) lines.push(["-", old[i++]]);
     else lines.push(["+", fresh[j++]]);
   }
   return [...lines, ...marked("-", old.slice(i)), ...marked("+", fresh.slice(j))];
 }
 
-/** Diff two texts into [mark (" ", "-", "+"), text, changed ranges of a long line]. Equal lines far from any change collapse to "…". */
+/** Diff two texts into [mark (" ", "-", "+"), text, changed ranges]. Equal lines far from any change collapse to "…". */
 export function diff(before, after) {
   const [old, fresh] = [before, after].map((text) => (text ? text.split("\n") : []));
   const shorter = Math.min(old.length, fresh.length);

@@ -72,9 +72,10 @@ export function sortLinks(orders, current, hrefOf) {
 
 /** Render an error response in place of the requested data. */
 export function refusal(error) {
-  if (error.status === 403) return empty("Not allowed", "The ACL does not let you read this znode. Sign in as a user that it names.");
+  if (error.needsSignIn) return empty("Sign in to see this", `Refused: ${error.message}.`);
+  if (error.code === "no_auth") return empty("Not allowed", "The ACL does not let you read this znode. Sign in as a user that it names.");
   if (error.code === "no_such_key") return empty("No such znode", "It does not exist now. It appears here when it is created.");
-  return empty("Not available", error.message);
+  return empty("Not available", error.advice ? `${error.message}. ${error.advice}` : error.message);
 }
 
 export function searchBox(label, changed, value = "") {

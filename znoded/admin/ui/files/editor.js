@@ -2,17 +2,21 @@
 
 import { hasRightToLeft } from "./bidi.js";
 import { childOf, parentOf } from "./children.js";
+import { compare } from "./comparison.js";
 import { Refused, Unanswered, get, identity, write } from "./data.js";
-import { diff, diffView } from "./diff.js";
+import { diffView } from "./diff.js";
 import { h, href, navigate, note, update } from "./dom.js";
-import { ENCODINGS, base64Of, comparable, fits } from "./encodings.js";
+import { ENCODINGS, base64Of, fits } from "./encodings.js";
 import { brokenJson, bytesOf, permissions, plural } from "./format.js";
 
 const ORDERED_CHARACTERS = 20000;
 
 const button = (label, onclick) => h("button", { type: "button", onclick }, label);
 const select = (choices, chosen) => h("select", Object.keys(choices).map((name) => h("option", { selected: name === chosen }, name)));
-const changes = (title, before, after) => [note(`${title}: ${plural(before.length, "byte")} → ${plural(after.length, "byte")}`), diffView(diff(...comparable(before, after)))];
+const valueOf = (znode) => (znode?.is_null ? null : znode?.value);
+const length = (value) => plural(bytesOf(value ?? "").length, "byte");
+const changes = (title, before, after) => [note(`${title}: ${length(before)} → ${length(after)}`), diffView(compare(before, after))];
+const current = (path) => get("ui/api/znode", { path }).catch((error) => (error.code === "no_such_key" ? null : Promise.reject(error)));
 const aclEntry = ({ scheme, id = "", perms = 31 }) => ({ scheme, id, perms: permissions(perms) });
 const ACLS = { "Only my identities": [{ scheme: "auth" }], "Open to anyone": [{ scheme: "world", id: "anyone" }] };
 
@@ -49,7 +53,8 @@ export function openEditor(action, path, znode) {
   /** Show the fields, or the diff that the next click saves. */
   function show(isReview) {
     const jsonError = isReview && !isDelete && brokenJson(stored(), typed());
-    update(preview, isReview && changes(base ? `Version ${base.version}` : `New znode ${key()}`, stored(), typed()),
+    update(preview, isReview && changes(base ? `Version ${base.version}` : `New znode ${key()}`, valueOf(base), isDelete ? undefined : base64Of(typed())),
+      isReview && !base && name.value !== name.value.trim() && h("p.warn-text", { role: "alert" }, "Warning: the name begins or ends with white space."),
       jsonError && h("p.warn-text", { role: "alert" }, `Warning: the value was JSON, but the new one is not: ${jsonError}. You can still save it.`),
       isReview && !base && note(`ACL: ${acls[acl.value].map(aclEntry).map(({ scheme, id, perms }) => `${scheme}:${id} (${perms.join(", ")})`).join("; ")}`));
     update(submit, isDelete ? "Delete" : isReview ? "Save" : "Review");
@@ -57,14 +62,22 @@ export function openEditor(action, path, znode) {
     [fields.hidden, back.hidden, acl.parentNode.hidden] = [isReview, isDelete || !isReview, Boolean(base)];
   }
 
-  function review() {
+  async function review() {
     if (!text.value.isWellFormed()) throw new Error("The text has half of a surrogate pair, which UTF-8 cannot hold. Remove it.");
-    if (base?.value === base64Of(typed())) throw new Error("Nothing to save: the znode has this value.");
+    if (base?.value === base64Of(typed())) return reviewUnchanged();
     if (typed().length > identity.maxBytes) throw new Error(`The value is above the limit of ${plural(identity.maxBytes, "byte")}. Shorten it, or raise limits.frame_bytes.`);
     show(true);
   }
 
+  /** The text is what the znode had when it was read. Whether there is nothing to save depends on what it has now. */
+  async function reviewUnchanged() {
+    const now = await current(key());
+    if (now?.value !== base.value) return explainDifference(key(), now);
+    throw new Error(now.stale ? "You have not changed the value. No quorum confirmed that the znode still has it." : "Nothing to save: the znode has this value.");
+  }
+
   async function save() {
+    if (identity.ended) throw Object.assign(new Error("Your sign-in is no longer valid. Your text is kept; sign in again. "), { needsSignIn: true });
     const value = base64Of(typed());
     const op = { key: key(), ...(isDelete ? { op: "delete" } : base ? { op: "set", value } : { op: "create", value, acl: acls[acl.value].map(aclEntry) }) };
     if (!base && acl.value === "Same as the parent") await requireSameAcl();
@@ -91,17 +104,23 @@ export function openEditor(action, path, znode) {
 
   /** Find out why `op` did not run. A browser may resend a request by itself, so even the first one can meet its own result. */
   async function explain(op) {
-    const now = await get("ui/api/znode", { path: op.key }).catch((error) => (error.code === "no_such_key" ? null : Promise.reject(error)));
+    const now = await current(op.key);
     if (isResult(op, now)) {
       text.defaultValue = text.value;
       const outcome = isDelete ? `Already deleted: ${op.key} is gone.` : `Already saved: ${op.key} has this value.`;
       return controls.replaceChildren(h("p", { role: "status" }, outcome), h("div.actions", h("button.primary", { type: "button", onclick: leave }, "Close")));
     }
-    const earlier = unanswered.filter((each) => each.key === op.key);
-    if (!earlier.some((each) => isResult(each, now))) return conflict(now, earlier.length > 0);
+    return explainDifference(op.key, now);
+  }
+
+  /** Say who made the znode at `key` what it is `now`: an earlier attempt that got no answer, or another client. */
+  function explainDifference(key, now) {
+    const earlier = unanswered.filter((each) => each.key === key);
+    const saved = earlier.find((each) => isResult(each, now));
+    if (!saved) return conflict(now, earlier.length > 0);
     [base, name.readOnly, unanswered.length] = [now, true, 0];
     show(true);
-    throw new Error(`Your earlier attempt was already saved${op.acl ? ", with the ACL chosen then" : ""}. Save again to make the change above.`);
+    throw new Error(`Your earlier attempt was already saved${saved.acl ? ", with the ACL chosen then" : ""}. Save again to make the change above.`);
   }
 
   async function requireSameAcl() {
@@ -113,11 +132,11 @@ export function openEditor(action, path, znode) {
   function conflict(now, wasUnanswered) {
     const written = wasUnanswered ? "Nothing was written now; History shows whether your earlier attempt was." : "Nothing was written.";
     if (isNew && !base) throw new Error(`${key()} exists already. ${wasUnanswered ? written : "Go back and choose another name."}`);
-    const [old, before] = [base, stored()];
+    const old = base;
     if (!now && old?.session) throw new Error(`Conflict: the znode was deleted meanwhile. ${written}`);
     base = now;
     show(isDelete);
-    if (!isDelete) update(preview, changes(wasUnanswered ? "Changed meanwhile" : "The other change", before, stored()));
+    if (!isDelete) update(preview, changes(wasUnanswered ? "Changed meanwhile" : "The other change", valueOf(old), valueOf(now)));
     const what = !now ? "deleted" : now.czxid === old?.czxid ? "changed" : "deleted and created again";
     const advice = isDelete ? "Check its new value above." : `Your text is kept; saving it now ${now ? "replaces the other change" : "creates the znode again"}.`;
     throw new Error(`Conflict: the znode was ${what} meanwhile. ${written} ${advice}`);
@@ -140,8 +159,8 @@ export function openEditor(action, path, znode) {
     try {
       await step();
     } catch (error) {
-      const signIn = (["no_auth", "auth_failed"].includes(error.code) || error.message.includes("scheme auth")) && button("Sign in", () => document.getElementById("sign-in").showModal());
-      update(problem, error instanceof Refused ? `Refused: ${error.message}. ${error.action?.includes("/v1/") ? "" : (error.action ?? "")} ` : error.message, signIn);
+      const signIn = (error.needsSignIn || error.code === "no_auth" || error.message.includes("scheme auth")) && button("Sign in", () => document.getElementById("sign-in").showModal());
+      update(problem, error instanceof Refused ? `Refused: ${error.message}. ${error.advice} ` : error.message, signIn);
     }
     controls.disabled = false;
     (focused.checkVisibility() ? focused : controls.querySelector(".primary")).focus();

@@ -20,10 +20,3 @@ export const ENCODINGS = {
 
 /** Return whether `bytes` survive a round trip through the encoding `name`. */
 export const fits = (name, bytes) => name === "Hex" || base64Of(ENCODINGS[name].parse(toLines(bytes))) === base64Of(bytes);
-
-/** Convert values to texts for an exact diff. Invisible characters are spelled out; if any value is binary, all become hex. */
-export function comparable(...values) {
-  const texts = values.map(textOf);
-  const named = (character) => `⟨${character === "\r" ? "CR" : `U+${character.codePointAt(0).toString(16).toUpperCase().padStart(4, "0")}`}⟩`;
-  return texts.includes(null) ? values.map(toHex) : texts.map((text) => text.replace(/(?![\n\t ])[\p{C}\p{Z}]/gu, named));
-}

@@ -1,22 +1,13 @@
 // A znode's changes, newest first, each as a diff against the value before it.
 
-import { author, authorsNote, bothAcls, heldWhileSelected, kindBadge, revertCommand, revertNote } from "./authors.js";
+import { author, authorsNote, bothAcls, kindBadge, revertCommand, revertNote } from "./authors.js";
+import { changeDiffs } from "./comparison.js";
 import { getConfirmedOrLocal } from "./data.js";
-import { diff, diffView } from "./diff.js";
+import { diffView } from "./diff.js";
 import { card, empty, facts, h, href, note, refusal } from "./dom.js";
-import { bytesOf, plural, readable, textOf, time } from "./format.js";
+import { plural, time } from "./format.js";
 
 const PAGE_CHANGES = 20;
-
-function difference({ previous, current }) {
-  const [before, after] = [previous, current].map((version) => version?.value_base64 ?? "");
-  if (before === after) return [];
-  const forms = [before, after].map(readable);
-  // Indenting only one of two texts would make every line differ.
-  const isHalfJson = before && after && ["JSON", "Text"].every((kind) => forms.some((form) => form.kind === kind));
-  const lines = diff(...(isHalfJson ? [before, after].map(bytesOf).map(textOf) : forms.map((form) => form.text)));
-  return lines.some(([mark]) => mark !== " ") ? lines : [[" ", "(only the white space changed)"]];
-}
 
 function entry(change, lines, path) {
   const { version } = (change.current ?? change.previous).stat;
@@ -33,15 +24,14 @@ export function history(page, path) {
   const body = h("div.stack");
   const before = page.query.get("before");
   const address = `${href("tree", path)}?view=history`;
-  let known = new Map(); // the diffs on display, so that a poll does not compute them again
+  const diffsOf = changeDiffs();
 
   function render(answer) {
-    const keys = answer.changes.map((change) => JSON.stringify([change.revision, change.kind, change.current?.stat, change.previous?.stat]));
-    known = new Map(keys.map((key, index) => [key, known.get(key) ?? difference(answer.changes[index])]));
+    const diffs = diffsOf(answer.changes);
     const isEmpty = !answer.changes.length && !answer.hidden;
     return [
       isEmpty && h("section.card", empty("No changes", "This znode has not changed within the history that is kept.")),
-      answer.changes.map((change, index) => entry(change, known.get(keys[index]), path)),
+      answer.changes.map((change, index) => entry(change, diffs[index], path)),
       answer.changes.length > 0 && revertNote(),
       authorsNote(answer.changes),
       answer.omitted > 0 && note(`Not listed: ${plural(answer.omitted, "more change")} of one transaction.`),
@@ -53,6 +43,6 @@ export function history(page, path) {
   }
 
   const load = () => getConfirmedOrLocal("znode/history", { path, limit: PAGE_CHANGES, ...(before && { before }) });
-  page.live(body, heldWhileSelected(body, load), render, (error) => h("section.card", refusal(error)));
+  page.liveUnlessSelected(body, load, render, (error) => h("section.card", refusal(error)));
   return body;
 }

@@ -1,4 +1,4 @@
-// Finds and marks the changed parts of a diff's long lines.
+// Finds and marks the changed parts of a diff's lines.
 
 import { orderedNode } from "./bidi.js";
 import { h } from "./dom.js";
@@ -49,7 +49,7 @@ function changes(old, fresh, oldAt = 0, freshAt = 0, depth = 0) {
     ...changes(old.slice(i), fresh.slice(j), oldAt + i, freshAt + j, depth + 1)];
 }
 
-/** Pair the removed and added lines of one block, the most alike first, and append the changed ranges to each long pair. */
+/** Pair the removed and added lines of one block, the most alike first, and append the changed ranges to each pair that is long or much alike. */
 function pairLines(block) {
   const [removed, added] = ["-", "+"].map((wanted) => block.filter(([sign]) => sign === wanted));
   const pairs = removed.flatMap((old, index) => added.slice(Math.max(index - MAX_CANDIDATES, 0), index + MAX_CANDIDATES).map((fresh) => {
@@ -57,17 +57,18 @@ function pairLines(block) {
     return { old, fresh, likeness: head + tail };
   }));
   const paired = new Set();
-  for (const { old, fresh } of pairs.sort((a, b) => b.likeness - a.likeness)) {
+  for (const { old, fresh, likeness } of pairs.sort((a, b) => b.likeness - a.likeness)) {
     if (paired.has(old) || paired.has(fresh)) continue;
     paired.add(old).add(fresh);
-    if (Math.max(old[1].length, fresh[1].length) < LONG_LINE) continue;
+    const longer = Math.max(old[1].length, fresh[1].length);
+    if (longer < LONG_LINE && likeness < longer / 2) continue;
     const found = changes(old[1], fresh[1]);
     old.push(found.map((change) => change.removed));
     fresh.push(found.map((change) => change.added));
   }
 }
 
-/** Append the changed ranges to each long [sign, text] line of a diff that pairs with a removed or added line. */
+/** Append the changed ranges to the [sign, text] lines of a diff that pair with a removed or added line. */
 export function addRanges(lines) {
   const blocks = [[]];
   for (const line of lines) {

@@ -1,7 +1,7 @@
 // The Tree tab: the children on one side, and the selected znode, its history or its subtree on the other.
 
 import { changes } from "./changes.js";
-import { childList, forgetPlaces, parentOf } from "./children.js";
+import { childrenCard, forgetPlaces, parentOf } from "./children.js";
 import { get } from "./data.js";
 import { badge, card, facts, h, href, navigate, note, refusal, table } from "./dom.js";
 import { openEditor } from "./editor.js";
@@ -13,19 +13,33 @@ export const title = "Tree";
 
 const ROLES = { 1: "reader", 15: "writer", 31: "admin" }; // by their permissions
 const SHOWN_CHARACTERS = 200000;
+const MARGIN_PX = 8;
 const OTHER_VIEWS = { history, changes, sizes };
 
-function breadcrumbs(path) {
+const absolute = (text) => text.replace(/^[\s\p{Cf}]*\/+|^/u, "/");
+const trimmed = (text) => absolute(text.replace(/^[\s\p{Cf}]+|[\s\p{Cf}]+$/gu, ""));
+
+/** Return the path that the user means by `text`. White space around it came with a paste, unless a znode has it in its name. */
+async function meantPath(text) {
+  const path = absolute(text);
+  const exists = () => get("ui/api/znode", { path }).then(() => true, (error) => error.code === "no_auth");
+  return path === trimmed(text) || (await exists()) ? path : trimmed(text);
+}
+
+function breadcrumbs(page, path) {
   const names = path.split("/").filter(Boolean);
   const links = names.map((name, index) =>
     [index > 0 && h("span.muted", "/"), h("a", { href: href("tree", `/${names.slice(0, index + 1).join("/")}`) }, name)]);
   const input = h("input", { placeholder: "Go to path", "aria-label": "Go to path" });
-  const go = (event) => {
+  const go = async (event) => {
     event.preventDefault();
+    const target = await meantPath(input.value);
+    if (page.signal.aborted) return;
     forgetPlaces();
-    navigate(href("tree", input.value.replace(/^\/*/, "/")));
+    navigate(href("tree", target));
   };
-  return h("div.bar", h("h1.mono.crumbs", h("a", { href: href("tree", "/"), "aria-label": "Root" }, "/"), links), h("form", { onsubmit: go }, input));
+  const hint = path !== trimmed(path) && h("span.warn-text", "This path ends with white space. ", h("a", { href: href("tree", trimmed(path)) }, "Open it without"));
+  return h("div.bar", h("h1.mono.crumbs", h("a", { href: href("tree", "/"), "aria-label": "Root" }, "/"), links), hint, h("form", { onsubmit: go }, input));
 }
 
 function formatted(value, view) {
@@ -65,22 +79,28 @@ function details(znode, { kind, text }, path, edit) {
 
 export function open(page) {
   const path = page.path || "/";
-  const view = page.query.get("view") ?? "";
-  const side = h("div", h("section.card", note("Loading…")));
+  const view = page.query.get("view") ?? "value";
+  const side = childrenCard(page);
   const body = h("div.stack");
-  const views = Object.entries({ "": "Value", raw: "Raw", hex: "Hex", history: "History", changes: "Subtree changes", sizes: "Sizes" }).map(([name, label]) =>
-    h("a", { href: href("tree", path) + (name && `?view=${name}`), "aria-current": name === view && "page" }, label));
+  const views = Object.entries({ value: "Value", raw: "Raw", hex: "Hex", history: "History", changes: "Subtree changes", sizes: "Sizes" }).map(([name, label]) =>
+    h("a", { href: `${href("tree", path)}?view=${name}`, "aria-current": name === view && "page" }, label));
+  const pane = h("div.stack", h("nav.views", { "aria-label": "Views" }, views));
+
+  /** In a narrow window the znode is below the list, so scroll to it. */
+  function reveal() {
+    const isBelow = pane.offsetLeft === side.card.offsetLeft;
+    if (isBelow && !document.activeElement.closest("input")) scrollTo(0, pane.offsetTop - document.getElementById("banner").offsetHeight - MARGIN_PX);
+  }
+  if (page.query.has("view")) queueMicrotask(reveal);
 
   // A znode without children is shown among its siblings.
   let listed = null;
-  let listing = new AbortController();
   function list(hasChildren) {
     const wanted = hasChildren ? path : parentOf(path);
     if (listed === wanted || listed === path) return;
+    if (!listed && !hasChildren && !page.query.has("view")) reveal();
     listed = wanted;
-    listing.abort();
-    listing = new AbortController();
-    side.replaceChildren(childList(page.until(listing.signal), wanted, wanted === path ? null : path.split("/").at(-1)));
+    side.list(wanted, wanted === path ? null : path.split("/").at(-1));
   }
 
   let value = { mzxid: "" };
@@ -96,6 +116,6 @@ export function open(page) {
     return h("section.card", refusal(error));
   };
   page.live(body, () => get("ui/api/znode", { path, have: value.mzxid }), show, refused);
-  const content = Object.hasOwn(OTHER_VIEWS, view) ? OTHER_VIEWS[view](page, path) : body;
-  return [breadcrumbs(path), h("div.split", side, h("div.stack", h("nav.views", { "aria-label": "Views" }, views), content))];
+  pane.append(Object.hasOwn(OTHER_VIEWS, view) ? OTHER_VIEWS[view](page, path) : body);
+  return [breadcrumbs(page, path), h("div.split", side.card, pane)];
 }
