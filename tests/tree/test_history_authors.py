@@ -8,11 +8,13 @@ from znoded.common.feature_level import Level
 from znoded.jute.ops import Op
 from znoded.jute.records import CreateRequest
 from znoded.tree.acl import OPEN_ACL, SUPER, digest_id
-from znoded.tree.commands import TXN, encode_command
+from znoded.tree.commands import TXN, encode_command, encode_identities
 from znoded.tree.create import CONTAINER
 from znoded.tree.history.authors import MAX_LOGIN_BYTES, MAX_LOGINS, Author, Cause, decode_author
 from znoded.tree.history.block import PackedBlock
+from znoded.tree.history.endings import Ending, Reason
 from znoded.tree.options import TreeOptions
+from znoded.tree.proposals import close_unconnected, expire_session
 from znoded.tree.rows import copy_rows
 from znoded.tree.tree import Tree
 from znoded.tree.txn_records import Kind, TxnOp, TxnRequest
@@ -63,6 +65,34 @@ def test_each_command_of_one_batch_has_its_own_author(tree):
     batched.raw.level = Level.HEALING
     list(batched.raw.apply_batch(2, tree.log[1:]))
     assert authors(batched) == authors(tree)
+
+
+@pytest.mark.parametrize("level", [Level.ACCESS, Level.INHERITED_ACLS])
+def test_the_end_of_a_session_is_recorded_from_level_8(tree, level):
+    tree.raw.level = level
+    told = Ending(Reason.OPERATOR, "é" * 200, "[::1]:9", encode_identities([(b"ip", b"::1"), ANN]), "bob")
+    ends = [
+        lambda each: expire_session(START_MS, each.id, each.attach, tree.raw.term, told),
+        lambda each: close_unconnected(START_MS, each.id, each.attach, each.sequence + 1, told),
+        *(
+            lambda each, cut=cut: expire_session(START_MS, each.id, each.attach, tree.raw.term, told)[:-cut]
+            for cut in (1, len(told.encode()))
+        ),
+    ]
+    for number, end in enumerate(ends, 1):
+        (client := tree.session(number)).create(b"/e", flags=EPHEMERAL)
+        timeout_ms = tree.raw.sessions[number].timeout_ms
+        assert tree.apply(end(client))[0] == 0
+    kept = told._replace(server="é" * 127, identities=b"")
+    expected = [
+        Author(Cause.EXPIRY, 1, "::1", ["digest:ann"], kept, timeout_ms),
+        Author(Cause.CLOSE, 2, "::1", ["digest:ann"], kept._replace(reason=Reason.CLOSED, ended_by=""), timeout_ms),
+        *(Author(Cause.EXPIRY, number, None, [], Ending(), timeout_ms) for number in (3, 4)),
+    ]
+    if level is Level.ACCESS:
+        expected = [Author(Cause.EXPIRY, number, None, []) for number in (1, 2, 3, 4)]
+        expected[1] = Author(Cause.CLOSE, 2, "::1", ["digest:ann"])
+    assert authors(tree)[1::2] == expected
 
 
 def test_sweeps_name_their_cause_and_the_past_keeps_the_kind(tree):

@@ -17,6 +17,7 @@ from znoded.admin.routes.alarms import AlarmRoutes
 from znoded.admin.routes.changes import Changes
 from znoded.admin.routes.cluster_report import ClusterReport
 from znoded.admin.routes.discovery import DiscoveryRoutes
+from znoded.admin.routes.ended_sessions import EndedSessions
 from znoded.admin.routes.load import LoadReports
 from znoded.admin.routes.moves import STEPS as MOVE_STEPS
 from znoded.admin.routes.moves import Moves
@@ -74,6 +75,7 @@ ROUTES = (
     Route("GET", "/load", LoadReports.report, CLIENT, ALL),
     Route("GET", "/znode/sizes", SubtreeSizes.sizes, CLIENT, ALL),
     Route("GET", "/sessions", Sessions.page, CLIENT, ALL),
+    Route("GET", "/sessions/ended", EndedSessions.story, CLIENT, ALL),
     Route("POST", "/sessions/expire", Sessions.expire, OPERATOR, SERVER, reword=expire_error),
     # The cluster
     Route("GET", "/cluster", ClusterReport.show, STATUS, ALL),
@@ -163,6 +165,7 @@ def front_end_handlers(server: Server[Any], metrics: Collector, readiness: Readi
         SubtreeChanges(reads),
         SubtreeSizes(reads),
         Sessions(reads, server.addresses, server.survey, number, lambda command: front_end.backend.propose([command])),
+        EndedSessions(reads),
         server.report,
         LoadReports(reads, server.survey),
         Page(),

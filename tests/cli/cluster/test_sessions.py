@@ -1,5 +1,6 @@
 """`znoded sessions` and `expire-session`."""
 
+from tests.cli.running import Znoded, connected
 from tests.cli.scripted import marks, numbers, rows
 
 SESSION = {"id": "0xa", "member": 2, "address": "h:9", "timeout_ms": 4000, "ephemeral_count": 0, "ephemerals": []}
@@ -19,7 +20,7 @@ def test_all_pages_are_listed(scripted):
         ["0xc", "proxy", "h:9", "4000", "0", "-"],
     ]
     assert scripted.znoded.ok("sessions", "0xb").splitlines()[1:] == owner["ephemerals"]
-    assert [query for _, _, query, _ in scripted.requests] == [{}, {"after": "0xb"}, {"id": "0xb"}]
+    assert [query for _, _, query, _ in scripted.requests] == [{}, {"after": "0xb"}, {"id": "0xb", "identities": "1"}]
 
 
 def test_a_missing_address_gets_a_warning(scripted):
@@ -33,3 +34,35 @@ def test_the_named_session_is_expired(scripted):
     assert numbers(scripted.znoded.ok("expire-session", "0xb")) == [0xB, 4]
     assert scripted.znoded.json("expire-session", "0xb") == answer
     assert scripted.requests == [("POST", "/sessions/expire", {"id": "0xb"}, None)] * 2
+
+
+def test_a_live_session_shows_its_logins_and_an_internal_one_is_labelled(scripted):
+    rows_of = [{"identities": "digest:ann"}, {"identities": ""}, {"identities": None}, {"internal": True}]
+    scripted.routes["/sessions"] = [page(each) for each in rows_of]
+    shown = [rows(scripted.znoded.ok("sessions", "0xa"))[0] for _ in rows_of]
+    assert [(row[2], row[-1]) for row in shown] == [
+        ("h:9", "digest:ann"),
+        ("h:9", "anonymous"),
+        ("h:9", "-"),
+        ("internal", "-"),
+    ]
+
+
+def test_the_story_of_an_ended_session(memory_server):
+    znoded, operator = Znoded(memory_server.address, memory_server.admin_port), ("--data-dir", memory_server.data_dir)
+    with connected(memory_server.address) as client:
+        client.add_auth("digest", "\x1b[2Jeve:pw")
+        session, lock = hex(client.client_id[0]), client.Lock("/story/lock")
+        lock.acquire()
+        token = client.exists(f"/story/lock/{lock.node}").czxid
+        client.create("/story/member", ephemeral=True)
+    facts = dict(line.split(None, 1) for line in znoded.ok("sessions", session, *operator).splitlines())
+    assert (facts.pop("address").startswith("127.0.0.1:"), "at revision" in facts.pop("ended")) == (True, True)
+    assert facts.pop("timeout").endswith("000 ms")
+    public = {"session": session, "cause": "closed by its client", "server": "member 1"}
+    public |= {"held": f"/story/lock, with token {token}", "ephemeral": "/story/member"}
+    assert facts == public | {"logins": "digest:\\x1b[2Jeve"}
+    shown = znoded("sessions", session, terminal=True)
+    assert ("eve" in shown.out, "127.0.0.1" in shown.out, "only operators" in shown.err) == (False, False, True)
+    assert znoded.json("sessions", session)[0]["author"]["reason"] == "closed"
+    assert "no record of its end. The history reaches back to " in znoded.fails("sessions", "0x7")

@@ -22,6 +22,7 @@ from znoded.tree import alarms, lock_delay, memory, proposals, quota
 from znoded.tree.acl import OPEN_ACL
 from znoded.tree.commands import ATTACH, HEAD, HEAD_BYTES, TXN, Command, encode_command, encode_identities
 from znoded.tree.delete import RESERVED
+from znoded.tree.history.endings import Ending, Reason
 from znoded.tree.migration import commands as migration_ops
 from znoded.tree.migration import pieces
 from znoded.tree.migration.apply import apply_offline
@@ -212,9 +213,10 @@ class Generator:
             return
         attach = proposals.attach_session(time_ms, session.id, next_attach(session.attach, 1, 5), 6000)
         receipts = receipts_command(time_ms, dict.fromkeys(self.tree.sessions, self.tree.zxid))
+        ending = Ending(Reason(time_ms % len(Reason)), "proxy é", "[::1]:9", b"\0" * (time_ms % 5), "ann")
         others = [
-            proposals.expire_session(time_ms, session.id, session.attach, self.tree.term),
-            self.command(Op.CLOSE_SESSION, b"", session),
+            proposals.expire_session(time_ms, session.id, session.attach, self.tree.term, ending),
+            self.command(Op.CLOSE_SESSION, ending.encode()[: time_ms % 40], session),
             self.command(Op.SYNC, encode_buffer(b"/\xff"), session),
             *move_ops.end_sessions(time_ms, [session.id, 7]),
         ]

@@ -9,9 +9,10 @@ from tests.methods.simulation.reference import Reference, Step
 from tests.zab_raft.core.history import require
 from znoded.common.feature_level import Level
 from znoded.jute.ops import Op
-from znoded.jute.primitives import Reader
+from znoded.jute.primitives import LONG, Reader
 from znoded.tree.commands import EXPIRY_SEQUENCE, TXN, Command
-from znoded.tree.history.authors import Cause, decode_author
+from znoded.tree.history.authors import Author, Cause, decode_author
+from znoded.tree.history.endings import Reason, ending_in
 from znoded.tree.tree import CLIENT_OPS, Tree
 from znoded.tree.txn_records import TxnRequest
 
@@ -35,8 +36,19 @@ def check_authors(tree: Tree, reference: Reference) -> int:
                     continue  # an unused server has grown into a cluster, and stored its own change at level 4
                 is_right = author is not None and author.cause in causes and author.session_id == session_id
                 require(is_right, "state machine safety", f"the history says {author} for op {step.op} at {revision}")
+                if step.op == Op.CLOSE_SESSION and step.state.level >= Level.INHERITED_ACLS:
+                    _check_ending(author, step)
                 count += 1
     return count
+
+
+def _check_ending(author: Author, step: Step) -> None:
+    """The history has what the proposer of a session's end has said, and an expiry is never told as a close."""
+    is_close = author.cause is Cause.CLOSE
+    sent = ending_in(step.record if is_close else step.record[LONG.size :])
+    expected = sent._replace(reason=Reason.CLOSED if is_close else sent.reason, identities=b"")
+    is_right = author.ending == expected and author.timeout_ms and is_close == (expected.reason is Reason.CLOSED)
+    require(is_right, "state machine safety", f"the history says {author} for a session that ended as {sent}")
 
 
 def _expected(step: Step) -> tuple[set[Cause], int]:

@@ -92,7 +92,7 @@ class SubtreeChanges:
                     if block.revisions[-1] <= after:
                         break
                     indexes = page.indexes(block, max(history.oldest, after))
-                    async for index, is_shown in self._verdicts(reader, path, block, indexes):
+                    async for index, is_shown in verdicts(reads, reader, path, block, indexes):
                         is_selected = deleted_after is None or _deletes_persistent(block, index)
                         has_hidden |= is_selected and not is_shown
                         if is_selected and is_shown:
@@ -109,22 +109,6 @@ class SubtreeChanges:
             "next": page.cursor(),
         }
 
-    async def _verdicts(
-        self, reader: ZnodeReader, top: bytes, block: Block, indexes: range
-    ) -> AsyncIterator[tuple[int, bool]]:
-        """Yield (index, whether the caller may find and read it) for the changes at `indexes` in the subtree `top`."""
-        below = top.rstrip(b"/") + b"/"
-        for start in range(0, len(indexes), SLICE_CHANGES):
-            if start:
-                await self._reads.pause()
-            inside = [at for at in indexes[start : start + SLICE_CHANGES] if (block.paths[at] + b"/").startswith(below)]
-            paths, revisions = [block.paths[at] for at in inside], [block.revisions[at] for at in inside]
-            visibility = Visibility(self._reads.tree, reader.identities, top)
-            barriers = await self._reads.finish(visibility.change_barriers(paths, revisions))
-            rights = await reader.past_rights(version_of(block, index) for index in inside)
-            for index, barrier in zip(inside, barriers, strict=True):
-                yield index, not barrier and may_see(rights, block, index)
-
     def _fields(self, call: Call, block: Block, index: int) -> ChangeRow:
         """Return a change as JSON. For a `deleted_after` query, add the deleted znode's ACL and container/TTL."""
         fields, path = change_fields(self._reads.tree, call, block, index), block.paths[index]
@@ -132,6 +116,23 @@ class SubtreeChanges:
             deleted = PastNode(path, block.before(index), block.acl(index), block.lifetime(index))
             fields["previous"] = znode_fields(self._reads.tree, deleted, call.viewer.identities, known_identities(call))
         return {**fields, "path": path.decode(), "count": 1}
+
+
+async def verdicts(
+    reads: Reads, reader: ZnodeReader, top: bytes, block: Block, indexes: range
+) -> AsyncIterator[tuple[int, bool]]:
+    """Yield (index, whether the caller may find and read it) for the changes at `indexes` in the subtree `top`."""
+    below = top.rstrip(b"/") + b"/"
+    for start in range(0, len(indexes), SLICE_CHANGES):
+        if start:
+            await reads.pause()
+        inside = [at for at in indexes[start : start + SLICE_CHANGES] if (block.paths[at] + b"/").startswith(below)]
+        paths, revisions = [block.paths[at] for at in inside], [block.revisions[at] for at in inside]
+        visibility = Visibility(reads.tree, reader.identities, top)
+        barriers = await reads.finish(visibility.change_barriers(paths, revisions))
+        rights = await reader.past_rights(version_of(block, index) for index in inside)
+        for index, barrier in zip(inside, barriers, strict=True):
+            yield index, not barrier and may_see(rights, block, index)
 
 
 def _deletes_persistent(block: Block, index: int) -> bool:

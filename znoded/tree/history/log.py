@@ -514,6 +514,22 @@ class HistoryLog:
                         yield key
                 yield None
 
+    def blocks_with(self, needle: bytes, after: int) -> Iterator[Block | None]:
+        """Yield, newest first, the blocks of changes after the revision `after` whose bytes may contain `needle`.
+
+        This reads every block. It yields None after each segment, so that the caller can pause.
+        """
+        stored, tail = self._stored_after(after), self._tail_after(after)
+        if self._newest:
+            yield self._newest_as_block()
+        for block in reversed(tail):
+            yield PackedBlock(data) if needle in (data := block.data) else None
+        for segment in reversed(stored):
+            for key in reversed(segment.keys_after(after)):
+                if segment.last_revision > self.oldest and needle in (data := segment.block(key, self.read_stored)):
+                    yield PackedBlock(data)
+            yield None
+
     def author_at(self, revision: int) -> bytes | None:
         """Return who made a revision (cause, session and logins, encoded), or None if it is not in the history."""
         for block in self.blocks_after(revision - 1):

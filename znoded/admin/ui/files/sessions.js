@@ -1,8 +1,8 @@
-// The Sessions tab: the sessions of the cluster, or one with its ephemerals.
+// The Sessions tab: the sessions of the cluster, or one with its ephemerals, or why one has ended.
 
 import { getConfirmedOrLocal } from "./data.js";
 import { card, empty, facts, h, href, note, pathLink, refusal, table } from "./dom.js";
-import { count, plural, rounded } from "./format.js";
+import { count, plural, rounded, time } from "./format.js";
 
 export const title = "Sessions";
 
@@ -47,12 +47,43 @@ function single({ sessions: [session], unanswered }) {
     card(plural(session.ephemeral_count, "ephemeral"), note(ephemerals(session, SINGLE_PATHS)))];
 }
 
+const known = (text) => (text ? h("span.mono", text) : h("span.muted", "not known"));
+
+function ended(session) {
+  const { author, locks } = session;
+  const ofOperators = (content) => ("session" in author ? content : h("span.muted", "shown to operators"));
+  const ofLocks = new Set(locks.map((lock) => lock.path));
+  const others = session.ephemerals.filter((path) => !ofLocks.has(path));
+  return [
+    card("Ended", facts([
+      ["Cause", [h("b", author.reason_text), author.ended_by && ` (${author.ended_by})`]], ["Time", time(session.time_ms)],
+      ["Client address", ofOperators(known(session.address))],
+      ["Identities", ofOperators(known(author.logins?.join("; ") || (session.address && "anonymous")))],
+      ["Server", session.server ?? known()], ["Timeout", session.timeout_ms ? timeout(session) : known()],
+    ])),
+    locks.length > 0 && card("Locks that went with it", table(["Lock or election", "State", "Token"],
+      locks.map(({ lock, state, token }) => [pathLink("locks", lock), ...(state === "holds" ? ["held", h("span.mono", `${token}`)] : ["waited", "–"])]))),
+    others.length > 0 && card("Ephemerals that went with it", note(ephemerals({ ephemerals: others, ephemeral_count: others.length }, SINGLE_PATHS))),
+    (session.has_hidden || session.has_more) && note("It had more ephemerals, which are hidden by ACLs or too many to show."),
+  ];
+}
+
+async function liveOrEnded(id) {
+  try {
+    return await getConfirmedOrLocal("sessions", { identities: 1, id });
+  } catch (error) {
+    if (error.code !== "no_session") throw error;
+    return getConfirmedOrLocal("sessions/ended", { id });
+  }
+}
+
 export function open(page) {
   const id = page.path.slice(1);
   const after = page.query.get("after");
   const body = h("div.stack");
-  const query = { identities: 1, ...(id ? { id } : after && { after }) };
-  const refused = (error) => h("section.card", error.code === "no_session" ? empty("No such session", "It was closed, or it expired.") : refusal(error));
-  page.live(body, () => getConfirmedOrLocal("sessions", query), (answer) => (id ? single(answer) : list(answer, after, page.query.has("internal"))), refused);
+  const load = () => (id ? liveOrEnded(id) : getConfirmedOrLocal("sessions", { identities: 1, ...(after && { after }) }));
+  const show = (answer) => (!id ? list(answer, after, page.query.has("internal")) : answer.sessions ? single(answer) : ended(answer));
+  const refused = (error) => h("section.card", error.code === "no_session" ? empty("No such session", "It was closed, or it expired. The history has its end only if ephemerals that you may read went with it.") : refusal(error));
+  page.live(body, load, show, refused);
   return [h("div.bar", h("h1", id ? `Session ${id}` : "Sessions")), body];
 }
