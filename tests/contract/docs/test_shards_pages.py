@@ -108,12 +108,12 @@ async def work(*arguments):
         print("held" if await client.get(arguments[-1].key) else "released early")
 
 async def main():
+    asyncio.get_running_loop().add_signal_handler(signal.SIGTERM, sys.exit)  # between two steps of the tasks
     options = {"session_timeout_ms": 600_000}
     async with client.lead("/leader", work, **options), client.shards("/jobs", 2, work, **options) as worker:
         await worker.wait()
 
 client = asyncio_client(sys.argv[1])
-signal.signal(signal.SIGTERM, lambda *_: sys.exit())
 asyncio.run(main())
 """
 
