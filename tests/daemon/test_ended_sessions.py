@@ -99,7 +99,7 @@ def test_every_kind_of_end_is_told_after_a_failover(tmp_path):
         def clients(reason):
             for (server, name), kind in product(names.items(), (ZooKeeperClient, HttpClient)):
                 places = set()
-                while len(places) < 2:
+                while len(places) < (2 if kind is ZooKeeperClient else 1):  # workers do not serve the HTTP API
                     stack.enter_context((client := kind(server)).socket)
                     places.add(place := f"a worker of {name}" if is_at_the_worker(client, server) else name)
                     made[client] = reason, place

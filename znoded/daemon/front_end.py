@@ -143,8 +143,15 @@ class FrontEnd(Generic[BackendT]):
             hooks=hooks,
         )
         self.gate = pipeline.gate
-        expiry_log = ExpiryLog(reactor, backend, last_clients, state.number)
-        self.delivery = Delivery(state, availability, expiry_log, last_clients, pipeline, handshake, hooks)
+        self.delivery = Delivery(
+            state=state,
+            availability=availability,
+            expiry_log=ExpiryLog(reactor, backend, last_clients, state.number),
+            clients=last_clients,
+            pipeline=pipeline,
+            handshake=handshake,
+            hooks=hooks,
+        )
         self.coalescer = ReadCoalescer(pipeline.serve, self._has_answered_all, self._burst_changed)
         self.batch_policy = BatchPolicy() if has_delays else None
         serve_polled = _receiver(self.stats, role.catch_up, self.coalescer.serve if has_delays else pipeline.serve)
@@ -168,7 +175,13 @@ class FrontEnd(Generic[BackendT]):
         self.leader_monitor = LeaderMonitor(state, availability, backend, leases, uplink.disk_slack_ms)
         self._housekeeping = Housekeeping(state, availability, limiter, pipeline.receipts, backend, reactor)
         self._session_clock = SessionClock(
-            state, availability, backend, leases, last_clients, reactor, uplink.has_unapplied
+            state=state,
+            availability=availability,
+            backend=backend,
+            leases=leases,
+            clients=last_clients,
+            reactor=reactor,
+            has_unapplied=uplink.has_unapplied,
         )
         self._ticking = Periodic(reactor, self._tick)
         self._register_metrics()

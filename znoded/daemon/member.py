@@ -122,7 +122,9 @@ def assemble_member(
         is_overloaded=lambda: replica.is_overloaded,
     )
     feed = Feed(state, availability, replica, reactor, uplink, hosting.publish_index)
+    activity = SessionReportReceiver(state, replica)
     proxies = ClusterProxies(feed.proxies, partial(replica.bus.send, FrameKind.PROXIES), tick_ms)
+    replica.bus.on(FrameKind.TELL, activity.reported)
     replica.bus.on(FrameKind.USAGE, feed.usage_from_above)
     replica.bus.on(FrameKind.PROXIES, lambda raft_id, report: proxies.reported(raft_id, report, state.monotonic_ms()))
     replica.bus.on(
@@ -157,8 +159,6 @@ def assemble_member(
         state=state, availability=availability, backend=replica, reactor=reactor, feed=feed, role=role, hosting=hosting
     )
     front_end = server.front_end
-    activity = SessionReportReceiver(state, replica, front_end.last_clients)
-    replica.bus.on(FrameKind.TELL, activity.reported)
     front_end.observers.append(status)
     application = Application(
         machine=TreeMachine(state.tree, front_end.apply_batch, front_end.load, replica.standalone),

@@ -6,7 +6,6 @@ from collections import deque
 from functools import partial
 
 from znoded.common.session_reports import Activity, ClientReport
-from znoded.server.sessions.last_clients import LastClients
 from znoded.server.state import ServerState
 from znoded.status.cluster_survey import NOT_CONNECTED, Neighbour, Place
 from znoded.zab_raft.peers.wire import FrameKind
@@ -35,11 +34,10 @@ def member_neighbour(replica: Replica, raft_id: int) -> Neighbour:
 class SessionReportReceiver:
     """Receives, at the leader, other processes' reports of active sessions and of their clients."""
 
-    def __init__(self, state: ServerState, replica: Replica, clients: LastClients) -> None:
+    def __init__(self, state: ServerState, replica: Replica) -> None:
         self._state = state
         self._sessions = state.sessions
         self._replica = replica
-        self._clients = clients
         #: Per report: the last log index at its arrival, and its clients of sessions not yet applied here.
         self._waiting: deque[tuple[int, ClientReport]] = deque(maxlen=MAX_WAITING_REPORTS)
 
@@ -47,7 +45,7 @@ class SessionReportReceiver:
         """Handle a report, which lists either recently active sessions or their clients."""
         if clients := ClientReport.decode(payload):
             self.tick()  # an earlier report must not replace this one
-            if unknown := self._clients.store(clients):
+            if unknown := self._sessions.receive_clients(clients, self._state.monotonic_ms()):
                 self._waiting.append((self._replica.last_index, clients._replace(entries=unknown)))
         # A follower must not extend a session without the leader's knowledge.
         elif self._sessions.leads() and (report := Activity.decode(payload)):
@@ -59,4 +57,4 @@ class SessionReportReceiver:
         If a session does not exist even after the log has been applied that far, it has ended, and is skipped.
         """
         while self._waiting and self._waiting[0][0] <= self._replica.applied_index:
-            self._clients.store(self._waiting.popleft()[1])
+            self._sessions.receive_clients(self._waiting.popleft()[1], self._state.monotonic_ms())

@@ -53,6 +53,15 @@ REQUEST_TIMEOUT_S = 1.5
 Then = Callable[[Fields | str], None]
 
 
+class Channel:
+    """The HTTP connection of a call. It stays open."""
+
+    host = "127.0.0.1"
+
+    def on_close(self, callback: object) -> None:
+        pass
+
+
 class Routes:
     """The native API's request handlers in one server process. The clients call them directly, without HTTP."""
 
@@ -136,7 +145,7 @@ class Holder:
 
         def serve(server: Server) -> None:
             routes = self._api.routes_of(server)
-            request["arrived_at"] = routes.backend.revision  # as the dispatcher does
+            request["arrived_at"], request["channel"] = routes.backend.revision, Channel()  # as the dispatcher does
             working = Deferred.fromCoroutine(getattr(routes, route)(request, IDENTITIES)).addErrback(self._code_of)
             working.addCallbacks(lambda result: world.at(LATENCY_S, self._name, partial(answer, result)), self._failed)
 

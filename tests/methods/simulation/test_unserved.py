@@ -9,7 +9,7 @@ import pytest
 from twisted.internet.defer import Deferred
 
 from tests.methods.simulation import unserved
-from tests.methods.simulation.api_holders import IDENTITIES, ApiHolders
+from tests.methods.simulation.api_holders import IDENTITIES, ApiHolders, Channel
 from tests.methods.simulation.calm import PLACES, SEED, Calm
 from tests.methods.simulation.laws import simulated
 from znoded.api.errors import ApiError
@@ -59,7 +59,7 @@ def test_a_refused_clients_session_ends_in_time(run: Calm, place: str, obstacle:
 def test_refused_keep_alives_of_the_api_keep_no_session(run: Calm) -> None:
     holder, api, errors = run.holder_at("follower"), ApiHolders(run), []
     server = run.machines[holder.line.machine_number]
-    request = {"session": secret_of(server.tree.sessions[holder.session_id])}
+    request = {"session": secret_of(server.tree.sessions[holder.session_id]), "channel": Channel()}
 
     def keep_alive() -> None:
         answer = Deferred.fromCoroutine(api.routes_of(server).keepalive(request, IDENTITIES))

@@ -94,4 +94,4 @@ def request_in(step: Step) -> bytes:
         command = original(step.command)
         identities_bytes: int = HEAD.unpack_from(command)[5]
         return command[HEAD_BYTES + identities_bytes :]
-    return step.record
+    return b"" if step.op == Op.CLOSE_SESSION else step.record  # the record of a close is its server's

@@ -124,12 +124,12 @@ def test_only_the_last_connection_of_an_http_client_counts_and_only_for_a_while(
     process.clients.report_again()
     assert (reported(process), process.clients.api_client(live)) == ({}, None)
     process.clients.forget(live)
-    assert not process.clients._channels
+    assert process.clients._users == process.clients._channel_of == {}
 
 
 def tell(process, server, attach, reason, idle_ms=0):
     entry = ClientEntry(5, attach, idle_ms, Ending(reason, hex(server), "192.0.2.8").encode())
-    return process.clients.store(ClientReport(server, [entry]))
+    return process.sessions.receive_clients(ClientReport(server, [entry]), process.now_ms())
 
 
 def test_the_leader_keeps_the_client_that_was_seen_last(process):

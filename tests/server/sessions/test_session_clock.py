@@ -24,13 +24,13 @@ class Leader(Process):
         super().__init__(leads=True, propose_session=self.probe, propose_ahead_of_reads=self.expire)
         self.probes_ms, self.expiries = [], {}
         self.session_clock = expiry.SessionClock(
-            self.state,
-            self.availability,
-            self.backend,
-            self.leases,
-            self.clients,
-            self.clock,
-            lambda: self.has_unapplied,
+            state=self.state,
+            availability=self.availability,
+            backend=self.backend,
+            leases=self.leases,
+            clients=self.clients,
+            reactor=self.clock,
+            has_unapplied=lambda: self.has_unapplied,
         )
         self.session_clock.start()
 

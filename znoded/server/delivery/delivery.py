@@ -54,6 +54,7 @@ class Delivery:
 
     def __init__(
         self,
+        *,
         state: ServerState,
         availability: Availability,
         expiry_log: ExpiryLog,

@@ -36,6 +36,7 @@ class SessionClock:
 
     def __init__(
         self,
+        *,
         state: ServerState,
         availability: Availability,
         backend: Backend,

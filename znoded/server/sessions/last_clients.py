@@ -57,8 +57,9 @@ class LastClients:
         #: The sessions whose client the leader has to be told of, with the latest change last.
         self._changed: dict[LiveSession, None] = {}
         self._reported_term: int | None = None
-        #: For each connection of the HTTP API, the sessions whose last call at this process came through it.
-        self._channels: dict[Hashable, set[LiveSession]] = {}
+        #: For each session of the HTTP API, the open connection of its last call here; and the reverse.
+        self._channel_of: dict[LiveSession, Hashable] = {}
+        self._users: dict[Hashable, set[LiveSession]] = {}
 
     # ---- ZooKeeper's protocol
 
@@ -91,16 +92,17 @@ class LastClients:
         """Note that a call on the HTTP connection `channel` has used these sessions."""
         ending, now_ms = self.ending_of_caller(host, identities, Reason.SILENT).encode(), self._clock_ms()
         for live in sessions:
-            self._replace(live, LastClient(live.attach, self._server_id, now_ms, ending, True, channel))
-        if sessions:
-            self._channels.setdefault(channel, set()).update(sessions)
-            channel.on_close(self._channel_closed)
+            self._replace(live, LastClient(live.attach, self._server_id, now_ms, ending, is_api=True))
+            self._channel_of[live] = channel
+            self._users.setdefault(channel, set()).add(live)
+        channel.on_close(self._channel_closed)
 
     def _channel_closed(self, channel: Hashable, was_dropped: bool) -> None:
-        for live in self._channels.pop(channel, ()):
-            if (client := live.client) is not None and client.channel is channel:
+        for live in self._users.pop(channel, ()):
+            del self._channel_of[live]
+            if (client := live.client) is not None and client.is_api:  # at the leader, a report may have replaced it
                 ending = ending_in(client.ending)._replace(reason=self._why_closed(live, was_dropped))
-                self._replace(live, client._replace(ending=ending.encode(), channel=None))
+                self._replace(live, client._replace(ending=ending.encode()))
 
     def api_client(self, live: LiveSession) -> Ending | None:
         """Return the client of the HTTP API that has lately used a session at this process, if there is one."""
@@ -126,10 +128,10 @@ class LastClients:
     def forget(self, live: LiveSession) -> None:
         """Stop tracking a session's client, as when the session has ended."""
         self._changed.pop(live, None)
-        if live.client is not None and (users := self._channels.get(live.client.channel)):
-            users.discard(live)
-            if not users:
-                del self._channels[live.client.channel]
+        if (channel := self._channel_of.pop(live, None)) is not None:
+            self._users[channel].remove(live)
+            if not self._users[channel]:
+                del self._users[channel]
 
     def _own(self, live: LiveSession) -> LastClient | None:
         """Return a session's last client if it is this process's, and has not turned to another server long ago."""
@@ -180,19 +182,6 @@ class LastClients:
 
     # ---- at the leader
 
-    def store(self, report: ClientReport) -> list[ClientEntry]:
-        """Keep each reported client unless a later one is known. Return the entries whose sessions are unknown."""
-        now_ms, unknown = self._clock_ms(), []
-        for entry in report.entries:
-            if (live := self._sessions.get(entry.session_id)) is None:
-                unknown.append(entry)
-                continue
-            new, old = LastClient(entry.attach, report.server, now_ms - entry.idle_ms, entry.ending), live.client
-            if old is None or _supersedes(new, old):
-                self.forget(live)
-                live.client = new
-        return unknown
-
     def ending_at_timeout(self, live: LiveSession) -> Ending:
         """Return why a session has timed out, and who its client was."""
         client = self._latest(live)
@@ -206,13 +195,6 @@ class LastClients:
         if is_open and live.attach and not self._sessions.hold.has_reported(server, live, self._clock_ms()):
             return ending._replace(reason=Reason.SERVER_LOST)
         return ending
-
-
-def _supersedes(new: LastClient, old: LastClient) -> bool:
-    """Return whether a reported client is the later one. An HTTP client may use several servers with one attach."""
-    if new.attach != old.attach:
-        return new.attach > old.attach
-    return new.server == old.server or new.contact_ms >= old.contact_ms
 
 
 def server_of_attach(attach: int) -> str:

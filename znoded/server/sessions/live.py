@@ -6,13 +6,13 @@ log.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Hashable, Iterable, Iterator
+from collections.abc import Callable, Iterable, Iterator
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, NamedTuple
 from weakref import WeakValueDictionary
 
 from znoded.common.addresses import Address
-from znoded.common.session_reports import Activity
+from znoded.common.session_reports import Activity, ClientEntry, ClientReport
 from znoded.server.sessions.hold import ExpiryHold
 from znoded.server.sessions.reports import END_OF_TIME_MS, report_interval_ms, server_of
 from znoded.tree.history.endings import ending_in
@@ -44,9 +44,14 @@ class LastClient(NamedTuple):
     contact_ms: int
     #: The encoded `Ending` that the session has if its client does not return.
     ending: bytes
-    #: At the client's own server: whether it uses the HTTP API, and its HTTP connection while that is open.
+    #: Whether it has called this process's HTTP API.
     is_api: bool = False
-    channel: Hashable = None
+
+    def supersedes(self, other: LastClient) -> bool:
+        """Return whether this is the later client. One of the HTTP API may use several servers with one attach."""
+        if self.attach != other.attach:
+            return self.attach > other.attach
+        return self.server == other.server or self.contact_ms >= other.contact_ms
 
 
 class LiveSession:
@@ -171,6 +176,17 @@ class SessionTracker:
             self.hold.stopped(server)
         else:
             self.hold.reported(server, now_ms, has_backlog)
+
+    def receive_clients(self, report: ClientReport, now_ms: int) -> list[ClientEntry]:
+        """At the leader, keep each reported client unless a later one is known. Return those of unknown sessions."""
+        unknown = []
+        for entry in report.entries:
+            client = LastClient(entry.attach, report.server, now_ms - entry.idle_ms, entry.ending)
+            if (live := self.get(entry.session_id)) is None:
+                unknown.append(entry)
+            elif live.client is None or client.supersedes(live.client):
+                live.client = client
+        return unknown
 
     def expect_reports(self, sessions: Iterable[LiveSession], confirmed_ms: int) -> None:
         """Delay the expiry of sessions whose clients may be active at another server without the leader knowing yet.
