@@ -74,6 +74,7 @@ MOVES = "status survey piece drain freeze thaw receive load release activate pur
 ADMIN = {
     **rows(SHOWN, "GET", "/znode /znode/children /znode/history", f"path={TENANT}"),
     **rows(SHOWN, "GET", "/znode/subtree /znode/changes", "path=/"),
+    ("GET", "/locks/history"): (ANSWERED, "path=/"),
     ("GET", "/znode/sizes"): (ANSWERED, "path=/&depth=3"),
     **rows(SHOWN, "GET", "/ui/api/znode /ui/api/children /ui/api/lock", f"path={TENANT}"),
     **rows(ANSWERED, "GET", "/ui/api/locks /ui/api/tenants /ui/api/cluster /whoami /sessions", ""),

@@ -73,7 +73,7 @@ def calls(top, key, session, past):
 
 def admin_calls(top, key, past):
     """Queries by their route."""
-    of_top = ("/znode/changes", "/znode/sizes", "/ui/api/children", "/ui/api/lock")
+    of_top = ("/znode/changes", "/znode/sizes", "/locks/history", "/ui/api/children", "/ui/api/lock")
     return {
         **dict.fromkeys(("/znode/children", "/znode/subtree"), f"path={top}&revision={past}"),
         **dict.fromkeys(("/znode", "/znode/history", "/ui/api/znode"), f"path={key}"),

@@ -8,6 +8,7 @@ from typing import Any
 import pytest
 from twisted.internet.defer import Deferred
 
+from tests.admin.harness import Admin
 from tests.api.calls import WallClock
 from tests.api.harness import ApiHarness, HttpClient, b64
 from tests.jute.factory import i4, request, string
@@ -47,6 +48,11 @@ def children(api: ApiHarness) -> list[bytes]:
 
 def info(api: ApiHarness) -> Fields:
     return api.done("lock/info", {"lock": LOCK})
+
+
+def holds(api: ApiHarness) -> list[str]:
+    """How each hold in the lock's history ended, latest first."""
+    return [each["outcome"] for each in Admin.of(api).json(f"/locks/history?path={LOCK}")[1]["holders"]]
 
 
 def release(api: ApiHarness, session: str, held: int) -> bool:
@@ -214,6 +220,7 @@ def test_a_request_that_was_held_up_until_the_release_does_not_take_the_lock_ane
     assert late.answer()[1]["error"]["code"] == "superseded"
     assert children(api) == []
     assert token(acquire(api, session, contender=contender(1)))
+    assert holds(api) == ["holds", "released"]
 
 
 def test_a_request_that_came_in_line_late_does_not_inherit_the_lock(api: ApiHarness, session: str) -> None:
@@ -229,7 +236,7 @@ def test_a_request_that_came_in_line_late_does_not_inherit_the_lock(api: ApiHarn
     api.settle()
     assert repeated_key.encode() not in children(api)
     assert late.answer()[1]["error"]["code"] == "superseded"
-    assert children(api) == []
+    assert (children(api), holds(api)) == ([], ["released"])
 
 
 def test_a_client_that_may_not_read_its_own_contender_can_still_leave(
@@ -694,7 +701,17 @@ def test_an_acquire_that_its_withdrawal_overtook_gives_up(
     leader_is_back.callback(None)
     api.settle()
     assert late.answer()[1]["error"]["code"] == "superseded"
-    assert children(api) == []
+    assert (children(api), holds(api)) == ([], [])
+
+
+def test_the_history_tells_a_release_from_a_deletion_by_a_client_at_the_same_address(
+    api: ApiHarness, session: str
+) -> None:
+    assert release(api, session, token(acquire(api, session)))
+    token(acquire(api, session, contender=contender(1)))
+    assert withdraw(api, session)
+    api.done("delete", {"key": acquire(api, session).answer()[1]["key"]})
+    assert holds(api) == ["deleted", "released", "released"]
 
 
 def test_a_withdrawal_removes_a_contender_that_is_being_written(api: ApiHarness, session: str) -> None:

@@ -180,7 +180,8 @@ def test_each_route(scene, user):
             assert has >= needs or scene.state() == before
         gets = [("watch", {"key": key}), ("watch", {"prefix": key}), ("election/observe", {"election": key})]
         gets += [
-            (route, {"path": key}) for route in ("/znode/history", "/ui/api/znode", "/ui/api/children", "/ui/api/lock")
+            (route, {"path": key})
+            for route in ("/znode/history", "/locks/history", "/ui/api/znode", "/ui/api/children", "/ui/api/lock")
         ]
         gets += [(route, {"path": key, "revision": scene.past}) for route in ("/znode", "/znode/children")]
         for route, query in gets:

@@ -13,7 +13,7 @@ lease is granted.
 from __future__ import annotations
 
 import re
-from collections.abc import Callable, Iterable, Iterator
+from collections.abc import Callable, Collection, Iterable, Iterator
 from itertools import islice
 from typing import NamedTuple
 
@@ -95,10 +95,10 @@ def site_of(path: bytes, witnessed: Iterable[bytes] | None) -> Site | None:
         return None
     if folder.endswith(_KAZOO_QUEUE) and not folder.endswith(b"/" + _KAZOO_QUEUE):
         return _kazoo(folder.removesuffix(_KAZOO_QUEUE))
-    return _curator(folder.removesuffix(_CURATOR_QUEUE)) if _has_curator_lease(witnessed) else Site(folder, folder)
+    return _curator(folder.removesuffix(_CURATOR_QUEUE)) if _are_curator_leases(witnessed) else Site(folder, folder)
 
 
-def site_at(path: bytes, children_of: Callable[[bytes], Iterable[bytes] | None]) -> Site:
+def site_at(path: bytes, children_of: Callable[[bytes], Collection[bytes] | None]) -> Site:
     """Return the semaphore that has `path` as its path or as a folder, or else the lock at `path`.
 
     `children_of` returns the paths of a znode's children, or None if it does not exist.
@@ -107,9 +107,17 @@ def site_at(path: bytes, children_of: Callable[[bytes], Iterable[bytes] | None])
     if all(children_of(folder) is not None for folder in kazoo.folders):
         return kazoo
     for top in path.rstrip(b"/"), path.removesuffix(_CURATOR_QUEUE), path.removesuffix(_CURATOR_LEASES):
-        if _has_curator_lease(children_of(top + _CURATOR_LEASES)):
-            return _curator(top)
+        curator = _curator(top)
+        waiter, leases = next(iter(children_of(curator.queue) or ()), None), children_of(top + _CURATOR_LEASES)
+        if _are_curator_leases(leases) and (leases or (waiter and witness_of(waiter))):
+            return curator
     return Site(path, path)
+
+
+def has_asked_for(waiter: Contender, lease: Contender, owner_of: Callable[[bytes], int | None]) -> bool:
+    """Return whether Curator's first waiter has created `lease`, or may have: one of them may not be read."""
+    owners = owner_of(waiter.path), owner_of(lease.path)
+    return None in owners or (owners[0] == owners[1] and waiter.token < lease.token)
 
 
 def shortened(identifier: bytes) -> bytes:
@@ -127,8 +135,9 @@ def _curator(top: bytes) -> Site:
     return Site(top or b"/", top + _CURATOR_QUEUE, top + _CURATOR_LEASES, CURATOR)
 
 
-def _has_curator_lease(paths: Iterable[bytes] | None) -> bool:
-    return any(_LEASE[CURATOR].match(_split(path)[1]) for path in islice(paths or (), 1))
+def _are_curator_leases(paths: Iterable[bytes] | None) -> bool:
+    """Return whether a znode with these children is the folder of Curator's leases. It is empty between two holders."""
+    return paths is not None and all(_LEASE[CURATOR].match(_split(path)[1]) for path in islice(paths, 1))
 
 
 def _split(path: bytes) -> tuple[bytes, bytes]:
@@ -141,15 +150,12 @@ class Reading:
 
     def __init__(self, site: Site, queues: list[LockQueue], owner_of: Callable[[bytes], int | None]) -> None:
         """`queues` has the contenders in each of the site's folders. `owner_of` gives a znode's session, if known."""
-        self.site = site
+        self._site = site
         self._queue = queues[0]
         self._leases = list(queues[1]) if site.semaphore else []
         waiter = next(iter(self._queue), None)
-        if site.semaphore == CURATOR and waiter and self._leases:
-            lease = self._leases[-1]
-            owners = owner_of(waiter.path), owner_of(lease.path)
-            if None in owners or (owners[0] == owners[1] and waiter.token < lease.token):
-                self._leases.pop()  # the waiter has asked for it, or may have
+        if site.semaphore == CURATOR and waiter and self._leases and has_asked_for(waiter, self._leases[-1], owner_of):
+            self._leases.pop()
 
     @property
     def count(self) -> int:
@@ -158,15 +164,15 @@ class Reading:
 
     def recipe(self, paths: Iterable[bytes]) -> str | None:
         """Return the name of the recipe, judged by the `paths` of some contenders. None if it is not known."""
-        return self.site.semaphore or next(filter(None, map(recipe_of, paths)), None)
+        return self._site.semaphore or next(filter(None, map(recipe_of, paths)), None)
 
     def holders(self) -> Iterator[Contender]:
         """Return the holders: one writer, the readers before the first writer, or those who have a lease."""
-        return iter(self._leases) if self.site.semaphore else self._queue.holders()
+        return iter(self._leases) if self._site.semaphore else self._queue.holders()
 
     def states(self) -> Iterator[tuple[Contender, str]]:
         """Yield each contender once, in order, with HOLDS, WAITS or DELAYED."""
         for lease in self._leases:
             yield lease, HOLDS
         for contender, state in self._queue.states():
-            yield contender, WAITS if self.site.semaphore and state != DELAYED else state
+            yield contender, WAITS if self._site.semaphore and state != DELAYED else state

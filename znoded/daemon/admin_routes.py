@@ -19,6 +19,7 @@ from znoded.admin.routes.cluster_report import ClusterReport
 from znoded.admin.routes.discovery import DiscoveryRoutes
 from znoded.admin.routes.ended_sessions import EndedSessions
 from znoded.admin.routes.load import LoadReports
+from znoded.admin.routes.lock_history import LockHistory
 from znoded.admin.routes.moves import STEPS as MOVE_STEPS
 from znoded.admin.routes.moves import Moves
 from znoded.admin.routes.sessions import Sessions, expire_error
@@ -72,6 +73,7 @@ ROUTES = (
     Route("GET", "/znode/history", Changes.history, CLIENT, ALL),
     Route("GET", "/znode/revision", Changes.revision, CLIENT, ALL),
     Route("GET", "/znode/changes", SubtreeChanges.page, CLIENT, ALL),
+    Route("GET", "/locks/history", LockHistory.page, CLIENT, ALL),
     Route("GET", "/load", LoadReports.report, CLIENT, ALL),
     Route("GET", "/znode/sizes", SubtreeSizes.sizes, CLIENT, ALL),
     Route("GET", "/sessions", Sessions.page, CLIENT, ALL),
@@ -163,6 +165,7 @@ def front_end_handlers(server: Server[Any], metrics: Collector, readiness: Readi
         Subtree(reads),
         Changes(reads, config.is_proxy),
         SubtreeChanges(reads),
+        LockHistory(reads),
         SubtreeSizes(reads),
         Sessions(reads, server.addresses, server.survey, number, lambda command: front_end.backend.propose([command])),
         EndedSessions(reads),

@@ -1,7 +1,8 @@
-"""`znoded locks` on the path of a set of shards. tree_commands.py has it with the locks of each recipe."""
+"""`znoded locks` on sets of shards and on semaphores. tree_commands.py has it with the locks of each recipe."""
 
 import pytest
 
+from tests.cli.scene import ANN, acl
 from znoded.common.lock_queue import name_prefixes, numbered_infix
 from znoded.common.shard_set import ShardSet
 
@@ -34,3 +35,40 @@ def test_each_shard_is_shown_in_order_with_its_holder_and_token(scene, shards):
 
     assert [line.split("\t")[:4] for line in scene.znoded.ok("locks", "/jobs").splitlines()] == expected
     assert [lock["path"] for lock in scene.znoded.json("locks", "/jobs")] == [row[0] for row in expected]
+
+
+def states(scene, *arguments):
+    return [line.split("\t")[:3] for line in scene.znoded.ok("locks", "--waiters", *arguments).splitlines()]
+
+
+@pytest.mark.parametrize("path", ["/", "/pool", "/pool-__lock__"])
+def test_a_kazoo_semaphore_has_its_leases_as_holders_and_readable_waiters(scene, path):
+    for name in "first", "second":
+        assert scene.client.Semaphore("/pool", name, max_leases=2).acquire()
+    waiter = str("Zoë's".encode()).encode()  # as Kazoo stores it
+    scene.client.create("/pool-__lock__/a__lock__", waiter, ephemeral=True, sequence=True)
+    expected = [["/pool", "holds", "first"], ["/pool", "holds", "second"], ["/pool", "waits", "Zoë's"]]
+    assert states(scene, path) == expected
+    assert [(lock["recipe"], len(lock["contenders"])) for lock in scene.znoded.json("locks", path)] == [
+        ("Kazoo semaphore", 3)
+    ]
+    revision = scene.revision
+    scene.delete("/pool-__lock__/a__lock__0000000002")
+    assert (states(scene, "/pool"), states(scene, path, "--at", revision)) == (expected[:2], expected)
+
+
+@pytest.mark.parametrize("path", ["/", "/pool", "/pool/locks", "/pool/leases"])
+def test_the_lease_that_curators_first_waiter_has_asked_for_is_no_holder(scene, path):
+    for name in "leases/one", "locks/two", "leases/two", "locks/three":
+        folder, owner = name.split("/")
+        prefix = f"/pool/{folder}/_c_{'a' * 36}-{folder[:-1]}-"
+        scene.client.create(prefix, owner.encode(), ephemeral=True, sequence=True, makepath=True)
+    assert states(scene, path) == [["/pool", "holds", "one"], ["/pool", "waits", "two"], ["/pool", "waits", "three"]]
+
+
+def test_nothing_is_claimed_of_a_semaphore_whose_leases_may_not_be_listed(scene):
+    scene.put({"/pool/leases": ("", "ann")})
+    scene.client.create(f"/pool/locks/_c_{'a' * 36}-lock-", b"", acl("all"), True, True, makepath=True)
+    for path in "/pool", "/pool/locks":
+        assert scene.run("locks", path) == (1, [], ["/pool/leases"])
+    assert states(scene, "/pool", *ANN)[0][:2] == ["/pool", "waits"]

@@ -2,24 +2,24 @@
 
 from __future__ import annotations
 
-from collections.abc import AsyncIterator, Iterable, Sequence
+from collections.abc import AsyncIterator, Collection, Sequence
 from typing import NamedTuple
 
 from znoded.api.reads import Reads
 from znoded.common.lock_queue import KEPT, Contender, LockQueue
-from znoded.common.lock_reading import Reading, Site, site_of, witness_of
+from znoded.common.lock_reading import MAX_IDENTIFIER_BYTES, Site, site_of, witness_of
 from znoded.tree.acl import Acls
 from znoded.tree.history.block import DELETED, Block
 from znoded.tree.history.log import NEWEST
 from znoded.tree.history.segment import Unreadable, first_revision
 from znoded.tree.tree import Tree
-from znoded.tree.znode import CHILD_FIELDS, czxid_of, mzxid_of, owner_of, pzxid_of, stat_of
+from znoded.tree.znode import CHILD_FIELDS, STAT_BYTES, czxid_of, mzxid_of, owner_of, pzxid_of, stat_of
 
 #: The work of one reactor iteration, in units of about a microsecond, and the work for its parts.
 STEP_WORK = 4_000
 ZNODE_WORK, BLOCK_WORK, LOOKUP_WORK = 5, 250, 1_000
-#: Only so much of a znode's value is kept. An identifier is far shorter.
-MAX_VALUE_BYTES = 16 * 1024
+#: A longer znode is cut, since only the beginning of an identifier is shown.
+MAX_NODE_BYTES = 2 * MAX_IDENTIFIER_BYTES
 
 
 class Child(NamedTuple):
@@ -31,18 +31,15 @@ class Child(NamedTuple):
     @classmethod
     def of(cls, node: bytes, acl: Acls | None) -> Child:
         """Keep a znode, with a long value cut short."""
-        return cls(node if len(node) <= 2 * MAX_VALUE_BYTES else node[:MAX_VALUE_BYTES] + stat_of(node), acl)
+        return cls(node if len(node) <= MAX_NODE_BYTES else node[: MAX_NODE_BYTES - STAT_BYTES] + stat_of(node), acl)
 
 
 class PastLock(NamedTuple):
-    """A lock at one revision: the contenders in each of its folders, and all children of those by path."""
+    """A lock at one revision: the contenders in each of its folders, and their znodes and sessions by path."""
 
-    site: Site
     queues: list[LockQueue]
     children: dict[bytes, Child]
-
-    def reading(self) -> Reading:
-        return Reading(self.site, self.queues, lambda path: owner_of(self.children[path].node))
+    owners: dict[bytes, int]
 
 
 class PastLocks:
@@ -74,10 +71,11 @@ class PastLocks:
 
     async def lock(self, site: Site, revision: int, empty: bytes | None = None) -> PastLock:
         """Return a lock as it was at `revision`. `empty` is a folder that is known to have had no contender."""
-        found = PastLock(site, [], {})
+        found = PastLock([], {}, {})
 
         def contenders(paths: Sequence[bytes]) -> list[Contender]:
-            nodes = ((path, found.children[path].node) for path in paths)
+            nodes = [(path, found.children[path].node) for path in paths]
+            found.owners.update((path, owner_of(node)) for path, node in nodes)
             return list(filter(None, (site.contender(path, czxid_of(node), owner_of(node)) for path, node in nodes)))
 
         for folder in site.folders:
@@ -132,7 +130,7 @@ class PastLocks:
             last, after = key, max(revision, first_revision(key) - 1)
 
 
-def present_children(tree: Tree, path: bytes) -> Iterable[bytes] | None:
+def present_children(tree: Tree, path: bytes) -> Collection[bytes] | None:
     """Return the paths of a znode's children, or None if it does not exist."""
     return tree.children.get(path, ()) if path in tree.nodes else None
 

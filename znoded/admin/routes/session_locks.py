@@ -8,7 +8,7 @@ from collections.abc import Sequence
 from znoded.admin.routes.past_locks import ZNODE_WORK, PastLocks
 from znoded.api.reads import Reads
 from znoded.common.lock_queue import DELAYED
-from znoded.common.lock_reading import Site, witness_of
+from znoded.common.lock_reading import Reading, Site, witness_of
 
 
 async def locks_of(reads: Reads, paths: Sequence[bytes], revision: int) -> dict[bytes, tuple[bytes, str]]:
@@ -27,7 +27,8 @@ async def locks_of(reads: Reads, paths: Sequence[bytes], revision: int) -> dict[
             by_site[site].add(path)
     found = {}
     for site, own in by_site.items():
-        for contender, state in (await past.lock(site, revision)).reading().states():
+        lock = await past.lock(site, revision)
+        for contender, state in Reading(site, lock.queues, lock.owners.get).states():
             if contender.path in own and state != DELAYED:
                 found[contender.path] = site.path, state
             await past.spend(ZNODE_WORK)

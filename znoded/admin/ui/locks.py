@@ -22,7 +22,7 @@ from znoded.common.lock_reading import Reading, Site, shortened, site_at, site_o
 from znoded.net.http.errors import RouteError
 from znoded.tree.sessions import as_long
 from znoded.tree.visibility import Visibility
-from znoded.tree.znode import czxid_of, data_of, owner_of, parsed_stat
+from znoded.tree.znode import czxid_of, data_of, owner_of, parsed_stat, pzxid_of
 
 #: Limits of a response: locks, and contenders per queue.
 LOCKS_SHOWN = 100
@@ -101,6 +101,7 @@ class LockViews:
             "holders": len(holders),
             "waiting": lock.count - len(holders),
             "held_since_ms": self._locks.held_since_ms(holders[0]) if is_timed else None,
+            "changed": [str(pzxid_of(tree.nodes[each])) for each in site.folders if each in tree.nodes],
             "queue": [self._contender(site, *each, reader) for each in shown],
         }
 

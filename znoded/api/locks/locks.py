@@ -302,7 +302,7 @@ class Locks:
         paths = self._ephemerals(lock, session.id, token)
         found = [contender_of(path, nodes[path]) for path in paths]
         own = sorted(contender for contender in found if contender is not None and contender.token == token)
-        return await self._delete(own[0].path, token, identities) if own else False
+        return await self._delete(own[0].path, token, identities, session_id=session.id) if own else False
 
     async def withdraw(self, request: LockRequest, may_record: bool) -> bool:
         """Take a client out of a lock's queue, by the contender name it joined with. Return whether it was queued.
@@ -315,7 +315,8 @@ class Locks:
         if may_record and not self._paths_by_name(attempt):
             await self._record_withdrawal(attempt)
         while named := self._paths_by_name(attempt):
-            was_queued |= await self._delete(named[0], czxid_of(self._backend.tree.nodes[named[0]]), request.identities)
+            token = czxid_of(self._backend.tree.nodes[named[0]])
+            was_queued |= await self._delete(named[0], token, request.identities, session_id=request.session.id)
         return was_queued
 
     async def _record_withdrawal(self, attempt: Attempt) -> None:
@@ -336,16 +337,19 @@ class Locks:
             elif "op" not in error.body or error.code == "tenant_moving":
                 raise  # quota and ACL errors are ignored: they would reject a delayed acquire too
 
-    async def _delete(self, path: bytes, token: int, identities: Identities, version: int = -1) -> bool:
+    async def _delete(
+        self, path: bytes, token: int, identities: Identities, version: int = -1, session_id: int = 0
+    ) -> bool:
         """Delete a lock znode if its czxid is still `token` and it has `version`. Return whether it was deleted.
 
         Comparing the czxid needs READ permission, so a caller that may only delete does so without that comparison.
+        A client's release has its `session_id`, by which the history tells it from a deletion by somebody else.
         """
         may_compare = allowed(self._backend.tree.acls.get(path), READ, identities)
         compares = (_compare_czxid(path, token),) if may_compare else ()
         delete = TxnOp(Kind.DELETE, path, None, None, 0, version, None, parents=False)
         try:
-            return (await self._backend.write(TxnRequest(0, compares, (delete,), ()), identities)).reply.holds
+            return (await self._backend.write(TxnRequest(session_id, compares, (delete,), ()), identities)).reply.holds
         except errors.ApiError as error:
             if error.code in ("no_such_key", "bad_version"):
                 return False

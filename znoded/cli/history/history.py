@@ -19,7 +19,6 @@ from znoded.admin.responses.znodes import (
     SubtreeChangePage,
     ZnodeFields,
 )
-from znoded.cli.connection.admin_client import AdminClient
 from znoded.cli.connection.options import connection_options, path_argument
 from znoded.cli.connection.zk_client import Connection
 from znoded.cli.history.authors import author_text
@@ -39,9 +38,9 @@ from znoded.cli.output import (
     warn,
 )
 from znoded.cli.subtree.acl_text import change_text, entry_texts
-from znoded.cli.subtree.moment import FORMS, MAX_LONG, Moment, MomentType
+from znoded.cli.subtree.moment import FORMS, Moment, MomentType
 from znoded.cli.subtree.past_tree import PastTree, znode_of
-from znoded.cli.subtree.revisions import BeyondHistory, point_of
+from znoded.cli.subtree.revisions import revision_since
 from znoded.cli.subtree.tree_reader import is_missing, stat_fields
 from znoded.common.units import counted
 
@@ -91,7 +90,7 @@ def history(
     """
     is_cut = count is None and recursive and is_terminal() and not as_json
     count = TERMINAL_CHANGES if is_cut else count
-    after = _revision_of(connection.admin, since) if since else 0
+    after = revision_since(connection.admin, since) if since else 0
     pages = _Pages(connection, path, after, PAGE_CHANGES if authors else min(count or PAGE_CHANGES, PAGE_CHANGES))
     found = pages.of_subtree(not no_fold) if recursive else pages.of_znode()
     changes = islice(_by_authors(found, authors) if authors else found, count)
@@ -130,14 +129,6 @@ def history(
     if pages.hides_authors and is_terminal():
         warn(_ONLY_OPERATORS)
     return int(bool(pages.hidden or pages.omitted or starts_late))
-
-
-def _revision_of(admin: AdminClient, since: Moment) -> int:
-    """Return the revision that `--since` means. For a time before the history it is 0, so that all is listed."""
-    try:
-        return min(max(point_of(admin, since).revision, 0), MAX_LONG)
-    except BeyondHistory:
-        return 0
 
 
 def _by_authors(changes: Iterable[ChangeRow], authors: Sequence[str]) -> Iterator[ChangeRow]:

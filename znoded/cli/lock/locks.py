@@ -11,7 +11,8 @@ from typing import Any
 import click
 
 from znoded.cli.connection.kazoo_errors import ERRORS
-from znoded.cli.connection.options import path_argument
+from znoded.cli.connection.options import connection_options, path_argument
+from znoded.cli.connection.zk_client import Connection
 from znoded.cli.lock.found_locks import FoundLock, LockFinder
 from znoded.cli.output import (
     Coloured,
@@ -24,7 +25,8 @@ from znoded.cli.output import (
     time_text,
     value_fields,
 )
-from znoded.cli.subtree.reader_options import reader_options
+from znoded.cli.subtree.moment import FORMS, Moment, MomentType
+from znoded.cli.subtree.reader_options import at_option, open_tree
 from znoded.cli.subtree.tree_reader import TreeReader, Znode, report_denied
 from znoded.cli.subtree.walk import Walk
 from znoded.common.lock_queue import DELAYED, HOLDS, WAITS
@@ -39,10 +41,41 @@ _COLOURS = {HOLDS: "green", WAITS: "", DELAYED: "yellow"}
 @click.command()
 @path_argument("/")
 @click.option("-w", "--waiters", is_flag=True, help="Give each waiter a line too.")
+@click.option("--history", is_flag=True, help="Show the past holders too, and how each hold ended. Reads from --admin.")
+@click.option(
+    "-n",
+    "--count",
+    type=click.IntRange(1),
+    help="With --history: only the latest so many holders.  [default: all; 40 on a terminal]",
+)
+@click.option("--since", type=MomentType(), help=f"With --history: only those who held a lock after {FORMS}.")
 @json_option
-@reader_options
-def locks(tree: TreeReader, path: str, waiters: bool, as_json: bool) -> int:
+@at_option
+@connection_options
+def locks(
+    connection: Connection,
+    path: str,
+    waiters: bool,
+    history: bool,
+    count: int | None,
+    since: Moment | None,
+    as_json: bool,
+    at: Moment | None,
+) -> int:
     """Show the locks and elections of Kazoo, Curator and znoded in a subtree: holder, token, since when, waiters."""
+    if history:
+        if waiters or at:
+            raise click.UsageError("--history lists only holders, of all times: leave out --waiters and --at")
+        from znoded.cli.lock.past_holders import print_holders  # only the past needs the HTTP client
+
+        return print_holders(connection, path, count, since, as_json)
+    if count or since:
+        raise click.UsageError("--count and --since need --history")
+    with open_tree(connection, at, path) as tree:
+        return _print_locks(tree, path, waiters, as_json)
+
+
+def _print_locks(tree: TreeReader, path: str, waiters: bool, as_json: bool) -> int:
     walk = Walk(tree, path, system=False, label="reading")
     found, finder, walked = list[FoundLock](), LockFinder(tree), iter(walk)
     while batch := list(islice(walked, tree.batch_size)):

@@ -45,6 +45,14 @@ def point_of(admin: AdminClient, moment: Moment) -> Point:
     return Point(reply["revision"], reply["time_ms"], f" ({_time_and_age(reply['time_ms'], reply['now_ms'])})")
 
 
+def revision_since(admin: AdminClient, since: Moment) -> int:
+    """Return the revision that `--since` means. For a time before the history it is 0, so that all is listed."""
+    try:
+        return min(max(point_of(admin, since).revision, 0), MAX_LONG)
+    except BeyondHistory:
+        return 0
+
+
 @contextmanager
 def revision_at(admin: AdminClient, moment: Moment) -> Iterator[int]:
     """Yield the revision that `--at` means. If given as a time or age, report it when the block ends or fails."""
