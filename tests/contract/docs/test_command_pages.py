@@ -83,6 +83,7 @@ def test_command_line(cell, tmp_path, monkeypatch):
             writer.join()
         client.Lock("/app/lock", "worker-1").acquire()
         assert "\tholds\tworker-1\t" in page.run("--waiters", places)
+        assert re.search(r"/app/lock\t\d+\tworker-1\t.*\tstill holds", page.run("locks --history", places))
         leader = cell.leader()
         assert re.search(r"\t2\t127.0.0.1:\d+\t40000\t1\t/app/lock/", page.run("expire-session", places))
         assert znoded.json("locks", "/app") == []

@@ -53,7 +53,7 @@ def test_past_holders_appear_with_their_ends_and_stay_when_the_lock_is_gone(page
         znoded = Znoded(server.address, server.admin_port)
         znoded.ok("expire-session", f"{other.client_id[0]:#x}", "--data-dir", server.data_dir)
     assert client.Lock("/job", "deleted").acquire()
-    znoded.ok("rm", "-r", "-y", "/job")
+    znoded.ok("rm", "-r", "/job")
     rows = rows_of(page, "Past holders")
     expect(rows.locator("b")).to_have_text(["deleted", "expired", MARKUP])
     ends = [re.compile(each) for each in ("^deleted by", "^session endedended by an operator$", "^released$")]
