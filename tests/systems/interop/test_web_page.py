@@ -274,7 +274,7 @@ def test_a_kazoo_semaphore_shows_its_leases_as_holders_and_its_lock_as_waiters(p
     assert first.acquire()
     assert second.acquire()
     page.goto(url(server, "locks"))
-    rows = page.locator("tbody tr")
+    rows = page.locator("tbody tr", has_not=page.locator("td[data-label=Ended]"))
     expect(rows).to_have_text([re.compile("^/pool/kazooKazoo semaphoreone and 1 more.*0$")])
     waiter = threading.Thread(target=third.acquire, daemon=True)
     waiter.start()
