@@ -19,10 +19,12 @@ from tests.support.server_process import free_port
 from tests.support.waiting import wait_until
 from tests.support.words import word
 from znoded.common.metrics.histogram import Histogram
-from znoded.common.session_reports import ADDRESSES, addresses_in
+from znoded.common.session_reports import ClientEntry, ClientReport
 from znoded.process.json_log import json_line
 from znoded.status.slow_log import SlowLog, TimedOperation
 from znoded.tree.commands import HEAD
+from znoded.tree.history.endings import Ending
+from znoded.tree.proposals import commit_probe
 from znoded.zab_raft.peers.wire import FrameKind
 
 JSON = 'tick_ms = 500\n[logging]\nformat = "json"\n'
@@ -68,11 +70,6 @@ def test_slow_operations_are_logged_at_most_every_ten_seconds():
     assert syncs.max_s == 0.9
 
 
-def test_a_damaged_report_of_addresses_does_no_harm():
-    entry = struct.pack(">qqB", 7, 1, 3)
-    assert addresses_in(ADDRESSES + entry + b"a\nb" + entry + b"::1" + entry[:5]) == [(7, 1, ""), (7, 1, "::1")]
-
-
 def test_an_address_that_is_reported_before_the_leader_has_applied_its_session_is_kept(monkeypatch):
     monkeypatch.setattr("tests.server.harness.HandReplica", FollowingReplica)
     server = ServerHarness()
@@ -81,11 +78,23 @@ def test_an_address_that_is_reported_before_the_leader_has_applied_its_session_i
     server.clock.advance(0.01)
     (command,) = server.replica.collected
     _, session_id, attach, *_ = HEAD.unpack_from(command)
-    server.replica.bus.deliver(2, FrameKind.TELL, ADDRESSES + struct.pack(">qqB", session_id, attach, 3) + b"::1")
+
+    def report(address):
+        entry = ClientEntry(session_id, attach, 0, Ending(address=address).encode())
+        server.replica.bus.deliver(2, FrameKind.TELL, ClientReport(5, [entry]).encode())
+
+    late.drop()
+    report("::1")
     server.clock.advance(1)
     server.replica.commit()
     server.clock.advance(1)
     assert server.member.sessions.get(session_id).address == "::1"
+    server.replica.collected.append(commit_probe(0))
+    report("::2")
+    server.replica.commit()
+    report("::3")
+    server.clock.advance(1)
+    assert server.member.sessions.get(session_id).address == "::3"
 
 
 @pytest.mark.parametrize("destination", [[], ["--syslog"], ["--logfile=member.log"]], ids=["stdout", "syslog", "file"])

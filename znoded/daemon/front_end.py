@@ -111,6 +111,7 @@ class FrontEnd(Generic[BackendT]):
         limiter = Limiter(state, availability, backend, hooks.quota_allows, reactor.seconds, self.read_delay_s)
         self.limiter = limiter
         self.last_clients = last_clients = LastClients(
+            reactor=reactor,
             sessions=state.sessions,
             availability=availability,
             backend=backend,

@@ -38,23 +38,19 @@ class SessionReportReceiver:
         self._state = state
         self._sessions = state.sessions
         self._replica = replica
-        #: Per report: the last log index at its arrival, and its clients of sessions not yet applied here.
-        self._waiting: deque[tuple[int, ClientReport]] = deque(maxlen=MAX_WAITING_REPORTS)
+        #: Per report of clients: the last log index at its arrival, and the time of its arrival.
+        self._waiting: deque[tuple[int, ClientReport, int]] = deque(maxlen=MAX_WAITING_REPORTS)
 
     def reported(self, _raft_id: int, payload: bytes) -> None:
         """Handle a report, which lists either recently active sessions or their clients."""
         if clients := ClientReport.decode(payload):
-            self.tick()  # an earlier report must not replace this one
-            if unknown := self._sessions.receive_clients(clients, self._state.monotonic_ms()):
-                self._waiting.append((self._replica.last_index, clients._replace(entries=unknown)))
+            self._waiting.append((self._replica.last_index, clients, self._state.monotonic_ms()))
+            self.tick()
         # A follower must not extend a session without the leader's knowledge.
         elif self._sessions.leads() and (report := Activity.decode(payload)):
             self._sessions.receive_report(report, self._state.monotonic_ms())
 
     def tick(self) -> None:
-        """Store the clients that were reported before this member had applied their sessions.
-
-        If a session does not exist even after the log has been applied that far, it has ended, and is skipped.
-        """
+        """Store the reported clients in order, each once this member has applied the log that may have its session."""
         while self._waiting and self._waiting[0][0] <= self._replica.applied_index:
-            self._sessions.receive_clients(self._waiting.popleft()[1], self._state.monotonic_ms())
+            self._sessions.receive_clients(*self._waiting.popleft()[1:])

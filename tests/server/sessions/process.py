@@ -89,6 +89,7 @@ class Process:
             has_backlog=lambda: self.has_backlog,
         )
         self.clients = LastClients(
+            reactor=self.clock,
             sessions=self.sessions,
             availability=self.availability,
             backend=self.backend,

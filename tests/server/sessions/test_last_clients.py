@@ -57,6 +57,8 @@ def test_each_leader_is_told_of_each_client_once_and_then_of_changes(process):
     connect(process, 5)
     assert [reported(process), reported(process)] == [{5: Reason.SILENT}, {}]
     close(process, first)
+    process.wait(0)
+    assert len(process.sent) == 1
     assert reported(process) == {-3: Reason.CONNECTION_CLOSED}
     everybody = {-3: Reason.CONNECTION_CLOSED, 5: Reason.SILENT}
     process.backend.term += 1
@@ -129,11 +131,11 @@ def test_only_the_last_connection_of_an_http_client_counts_and_only_for_a_while(
 
 def tell(process, server, attach, reason, idle_ms=0):
     entry = ClientEntry(5, attach, idle_ms, Ending(reason, hex(server), "192.0.2.8").encode())
-    return process.sessions.receive_clients(ClientReport(server, [entry]), process.now_ms())
+    process.sessions.receive_clients(ClientReport(server, [entry]), process.now_ms())
 
 
 def test_the_leader_keeps_the_client_that_was_seen_last(process):
-    assert [entry.session_id for entry in tell(process, OTHER, 7, Reason.SILENT)] == [5]
+    tell(process, OTHER, 9, Reason.SILENT)
     live = process.session(5, attach=7)
     for server, attach, idle_ms, is_kept in [
         (OTHER, 7, 100, True),
@@ -144,7 +146,7 @@ def test_the_leader_keeps_the_client_that_was_seen_last(process):
         (OTHER, 8, 900, True),
     ]:
         before = live.client
-        assert tell(process, server, attach, Reason.SILENT, idle_ms) == []
+        tell(process, server, attach, Reason.SILENT, idle_ms)
         assert (live.client is not before) == is_kept
 
 

@@ -11,6 +11,7 @@ from typing import Protocol
 
 from znoded.common.addresses import Address
 from znoded.common.session_reports import ClientEntry, ClientReport
+from znoded.net.reactor.interface import Reactor
 from znoded.server.availability import Availability
 from znoded.server.backend import Backend
 from znoded.server.connection import ClientConnection
@@ -40,6 +41,7 @@ class LastClients:
     def __init__(
         self,
         *,
+        reactor: Reactor,
         sessions: SessionTracker,
         availability: Availability,
         backend: Backend,
@@ -47,6 +49,7 @@ class LastClients:
         clock_ms: Callable[[], int],
         server_name: Callable[[], str],
     ) -> None:
+        self._reactor = reactor
         self._sessions = sessions
         self._availability = availability
         self._backend = backend
@@ -57,6 +60,7 @@ class LastClients:
         #: The sessions whose client the leader has to be told of, with the latest change last.
         self._changed: dict[LiveSession, None] = {}
         self._reported_term: int | None = None
+        self._is_report_due = False
         #: For each session of the HTTP API, the open connection of its last call here; and the reverse.
         self._channel_of: dict[LiveSession, Hashable] = {}
         self._users: dict[Hashable, set[LiveSession]] = {}
@@ -73,6 +77,9 @@ class LastClients:
         if self._sessions.get(live.session_id) is live and connection.attach == live.attach:
             ending = self._ending_of(connection, self._why_closed(live, connection.was_dropped))
             self._replace(live, LastClient(connection.attach, self._server_id, self._clock_ms(), ending.encode()))
+            if self._changed and not self._is_report_due:  # this process may be failing
+                self._is_report_due = True
+                self._reactor.callLater(0, self.report)
 
     def close_record(self, connection: ClientConnection) -> bytes:
         """Return the record of a client's closeSession. The command has the client's identities already."""
@@ -166,7 +173,7 @@ class LastClients:
 
     def report(self) -> None:
         """Send the leader the clients that have changed since the last call. A new leader gets them all."""
-        backend, changed = self._backend, self._changed
+        backend, changed, self._is_report_due = self._backend, self._changed, False
         if backend.leads or not backend.reaches_leader:
             self._reported_term = None
             changed.clear()

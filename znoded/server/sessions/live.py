@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING, NamedTuple
 from weakref import WeakValueDictionary
 
 from znoded.common.addresses import Address
-from znoded.common.session_reports import Activity, ClientEntry, ClientReport
+from znoded.common.session_reports import Activity, ClientReport
 from znoded.server.sessions.hold import ExpiryHold
 from znoded.server.sessions.reports import END_OF_TIME_MS, report_interval_ms, server_of
 from znoded.tree.history.endings import ending_in
@@ -177,16 +177,12 @@ class SessionTracker:
         else:
             self.hold.reported(server, now_ms, has_backlog)
 
-    def receive_clients(self, report: ClientReport, now_ms: int) -> list[ClientEntry]:
-        """At the leader, keep each reported client unless a later one is known. Return those of unknown sessions."""
-        unknown = []
+    def receive_clients(self, report: ClientReport, arrived_ms: int) -> None:
+        """At the leader, keep each reported client, unless its session has ended or has a later one."""
         for entry in report.entries:
-            client = LastClient(entry.attach, report.server, now_ms - entry.idle_ms, entry.ending)
-            if (live := self.get(entry.session_id)) is None:
-                unknown.append(entry)
-            elif live.client is None or client.supersedes(live.client):
+            client = LastClient(entry.attach, report.server, arrived_ms - entry.idle_ms, entry.ending)
+            if (live := self.get(entry.session_id)) and (live.client is None or client.supersedes(live.client)):
                 live.client = client
-        return unknown
 
     def expect_reports(self, sessions: Iterable[LiveSession], confirmed_ms: int) -> None:
         """Delay the expiry of sessions whose clients may be active at another server without the leader knowing yet.
