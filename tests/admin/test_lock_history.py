@@ -328,14 +328,14 @@ def test_a_holder_is_hidden_by_its_own_acl_and_by_that_of_a_parent_then_or_since
 def test_the_latest_rows_cost_the_same_however_long_the_history_is(tree, monkeypatch):
     read, block = [], HistoryLog.block
     monkeypatch.setattr(HistoryLog, "block", lambda log, key: read.append(key) or block(log, key))
-    counts = []
+    counts, _ = [], contend(tree.ann, "old", tree.ann.create(b"/app/old"))
     for _ in range(2):
         hand_over(tree.bob, 1000)
         store(tree, tree.checkpoint)
         read.clear()
-        assert names(page(tree, limit=3)["holders"]) == ["job-999", "job-998", "job-997"]
+        assert names(page(tree, limit=3)["holders"]) == ["old", "job-999", "job-998"]
         counts.append(len(read))
-    assert max(counts) <= 4
+    assert max(counts) <= 8
 
 
 def test_a_long_search_pauses_and_ends_its_pages(tree, monkeypatch):

@@ -23,7 +23,9 @@ from znoded.common.lock_queue import without_leading_number
 from znoded.common.lock_reading import KAZOO, Site, site_of, witness_of
 from znoded.tree.history.authors import Cause, decode_author
 from znoded.tree.history.block import CREATED, DELETED, Block
-from znoded.tree.history.history import Compacted
+from znoded.tree.history.history import Compacted, common_prefix
+from znoded.tree.history.log import NEWEST
+from znoded.tree.history.segment import block_key
 from znoded.tree.znode import czxid_of, owner_of, parsed_stat
 
 #: A page ends with the revision at which it has this many locks, bytes of paths, or blocks read.
@@ -146,14 +148,26 @@ class HolderSearch:
 
     async def _undo_from(self, end: int) -> None:
         """Undo the revisions from `end` on backwards, until the page is complete or the history has no more."""
-        history = self._tree.history
-        for block in history.log.newest_first(self._top, end + 1):
-            if block is not None:
-                self._block_count += 1
-                await self._undo_block(block, range(block.first_after(history.oldest), block.first_after(end))[::-1])
-                if not (self._takes_more or self._suspects or any(lock.open for lock in self._locks.values())):
+        log, top, last = self._tree.history.log, self._top, block_key(end + 1, 0)
+        keys = log.keys_newest_first(top, log.oldest, last.__gt__)
+        while (key := next(keys, False)) is not False:
+            if isinstance(key, bytes):
+                block, self._block_count = log.block(key), self._block_count + 1
+                await self._undo_block(block, range(block.first_after(log.oldest), block.first_after(end))[::-1])
+                needed = self._needed_subtree()
+                if needed is None:
                     return
+                if len(needed) > len(top) and key != NEWEST:  # an old holder must not cost a busy neighbour's history
+                    top = needed
+                    keys = (each for each in log.keys_newest_first(top, log.oldest, key.__gt__) if each != NEWEST)
             await self._past.spend(BLOCK_WORK + len(self._locks) // 10)
+
+    def _needed_subtree(self) -> bytes | None:
+        """Return the subtree whose older changes can still add to the page, or None if the page is complete."""
+        if self._takes_more or self._suspects:
+            return self._top
+        paths = [lock.site.path.rstrip(b"/") + b"/" for lock in self._locks.values() if lock.open]
+        return common_prefix(paths).rpartition(b"/")[0] if paths else None
 
     async def _undo_block(self, block: Block, indexes: range) -> None:
         locks, parents, revisions = self._locks, block.parents, block.revisions
