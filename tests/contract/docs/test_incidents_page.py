@@ -14,6 +14,7 @@ from tests.contract.docs.shell_blocks import ShellBlocks, profile_of
 from tests.support.cluster_processes import CellProcesses
 from tests.support.waiting import wait_until
 
+FACTS = ["session", "ended", "cause", "logins", "address", "server", "timeout", "held"]
 GROUPS, ORDERS = 100, 99
 OWNER = make_digest_acl("cleanup", "secret", all=True)
 ACLS = [OPEN_ACL_UNSAFE, [OWNER], [OWNER, make_acl("world", "anyone", read=True)]]
@@ -54,6 +55,19 @@ def test_a_flood_and_a_mass_deletion_are_traced_and_undone_through_a_failover(tm
         ours, theirs = cell[0], cell[1]
         page, znoded = ShellBlocks("operate/incidents.md"), Znoded(cell.addresses, ours.admin_port)
         profile, operator = profile_of(ours, cell.addresses), ("--data-dir", ours.data_dir)
+
+        with connected(theirs.address) as worker:
+            worker.add_auth("digest", "worker:secret")
+            worker.Lock("/app/lock", "worker-1").acquire()
+            holder = f"{worker.client_id[0]:#x}"
+        (row,) = (line.split("\t") for line in page.run("znoded locks", {}, profile).splitlines())
+        assert (row[2:6], row[-1]) == (
+            ["worker-1", "digest:worker", "127.0.0.1", holder],
+            "session: closed by its client",
+        )
+        story = page.run("znoded sessions", {"0x2a2c1d3b51f0000": holder}, profile)
+        assert [line.split()[0] for line in story.splitlines()] == FACTS
+        assert story.endswith(f"held        /app/lock, with token {row[1]}\n")
 
         with connected(theirs.address) as job:
             job.add_auth("digest", "cleanup:secret")
