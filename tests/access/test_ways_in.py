@@ -75,6 +75,7 @@ ADMIN = {
     **rows(SHOWN, "GET", "/znode /znode/children /znode/history", f"path={TENANT}"),
     **rows(SHOWN, "GET", "/znode/subtree /znode/changes", "path=/"),
     ("GET", "/locks/history"): (ANSWERED, "path=/"),
+    ("GET", "/sessions/ended"): (ANSWERED, "id=1"),
     ("GET", "/znode/sizes"): (ANSWERED, "path=/&depth=3"),
     **rows(SHOWN, "GET", "/ui/api/znode /ui/api/children /ui/api/lock", f"path={TENANT}"),
     **rows(ANSWERED, "GET", "/ui/api/locks /ui/api/tenants /ui/api/cluster /whoami /sessions", ""),

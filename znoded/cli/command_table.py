@@ -95,9 +95,7 @@ SUMMARIES = {
     "locks": (
         "Show the locks and elections of Kazoo, Curator and znoded in a subtree: holder, token, since when, waiters."
     ),
-    "sessions": (
-        "List the sessions of the cluster with member, address and ephemerals; or one SESSION with all its ephemerals."
-    ),
+    "sessions": "List the sessions of the cluster; or show one SESSION, and why it ended if it has.",
     "expire-session": "Expire a SESSION (0x...), which frees its locks.",
     "status": "Show the leader, fault tolerance, members and proxies.",
     "whoami": "Show the cluster, and your identities and roles as the server sees them.",
