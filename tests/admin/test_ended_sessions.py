@@ -6,7 +6,7 @@ from twisted.logger import capturedLogs, formatEvent
 from tests.admin.harness import SUPER, Admin
 from tests.api.harness import ApiHarness
 from tests.jute.factory import acl, i4, request, string, vector
-from tests.server.harness import auth, close, create, set_data
+from tests.server.harness import auth, close, create, ping, set_data
 from znoded.admin.routes import ended_sessions
 from znoded.common.feature_level import Level
 from znoded.common.lock_queue import name_prefixes
@@ -20,8 +20,10 @@ ANN = vector(acl(31, b"digest", digest_id(b"ann:pw")))
 
 
 @pytest.fixture
-def server():
+def server(monkeypatch):
     server = ApiHarness()
+    monkeypatch.setattr("time.time", lambda: 1_800_000_000 + server.clock.seconds())
+    server.share_clock(monkeypatch)
     server.admin = Admin.of(server)
     server.put("/lock")
     return server
@@ -109,6 +111,35 @@ def test_a_contender_is_one_znode_that_held_the_lock_or_waited(server):
         told = story(server, client.session_id)
         ((lock,), paths) = told["locks"], told["ephemerals"]
         assert (lock["lock"], lock["state"], paths) == ("/lock", state, [*others, lock["path"]])
+
+
+@pytest.mark.parametrize("dies_first", [True, False])
+def test_a_waiter_that_was_dead_at_its_turn_is_marked(server, dies_first):
+    holder, waiter = owner(server, *contender("a")), owner(server, *contender("b"))
+    server.pass_time(1)
+    if dies_first:
+        waiter.drop()
+    server.pass_time(1)
+    holder.send(close(2))
+    server.settle()
+    if not dies_first:
+        waiter.send(ping())
+    server.pass_time(6)
+    rows = server.admin.json("/locks/history?path=/lock", user=SUPER)[1]["holders"]
+    assert [row["was_silent"] for row in rows] == [dies_first, False]
+    assert [(each["state"], each["was_silent"]) for each in story(server, waiter.session_id)["locks"]] == [
+        ("holds", dies_first)
+    ]
+
+
+def test_an_id_may_have_any_form_that_a_log_or_a_client_shows(server):
+    client = owner(server, create(1, b"/e", flags=EPHEMERAL), close(2))
+    number = client.session_id
+    for text in f"{number}", f"+{number:#X}%0A", f"{number:#x},":
+        assert story(server, text)["id"] == hex(number)
+    for text, name in ("-2", "0xfffffffffffffffe"), ("1a2f", "0x1a2f"):
+        assert f"there is no session {name}" in server.admin.text(f"/sessions?id={text}")[1]
+    assert {story(server, text) for text in ("", "0x", "secret", "9" * 20, "f" * 17, "1+2")} == {"bad_request"}
 
 
 def test_what_is_left_of_a_contender_is_still_shown(server):

@@ -14,7 +14,7 @@ from znoded.tree.history.authors import MAX_LOGIN_BYTES, MAX_LOGINS, Author, Cau
 from znoded.tree.history.block import PackedBlock
 from znoded.tree.history.endings import Ending, Reason
 from znoded.tree.options import TreeOptions
-from znoded.tree.proposals import close_unconnected, expire_session
+from znoded.tree.proposals import close_unconnected, ending_of_expiry, expire_session
 from znoded.tree.rows import copy_rows
 from znoded.tree.tree import Tree
 from znoded.tree.txn_records import Kind, TxnOp, TxnRequest
@@ -93,6 +93,31 @@ def test_the_end_of_a_session_is_recorded_from_level_8(tree, level):
         expected = [Author(Cause.EXPIRY, number, None, []) for number in (1, 2, 3, 4)]
         expected[1] = Author(Cause.CLOSE, 2, "::1", ["digest:ann"])
     assert authors(tree)[1::2] == expected
+
+
+@pytest.mark.parametrize("reason", Reason)
+def test_only_a_timeout_proves_that_a_client_was_silent(reason):
+    ending = ending_of_expiry(expire_session(START_MS, 1, 1, 1, Ending(reason)))
+    is_timeout = reason not in (Reason.UNKNOWN, Reason.CLOSED, Reason.OPERATOR, Reason.MOVED)
+    assert Author(Cause.EXPIRY, 1, None, [], ending, 4_000).silent_from_ms(9_000) == (5_000 if is_timeout else None)
+
+
+def test_a_search_for_bytes_finds_their_blocks_in_memory_and_on_disk():
+    tree, client, checkpoint = kept()
+    log, revisions = tree.raw.history.log, []
+    log.block_changes, log.segment_bytes = 1, 600
+    for number in range(18):
+        client.create(b"/%d" % number, b"needle" * (number % 3 == 2))
+        revisions += [tree.raw.zxid] * (number % 3 == 2)
+        if number == 10:
+            store(tree, checkpoint)
+
+    def found(after):
+        return [block.revisions[0] for block in log.blocks_with(b"needle", after) if block is not None]
+
+    assert (found(0), found(revisions[3])) == (revisions[::-1], revisions[:3:-1])
+    log.pack_ahead()
+    assert found(0) == revisions[::-1]
 
 
 def test_sweeps_name_their_cause_and_the_past_keeps_the_kind(tree):

@@ -12,7 +12,16 @@ from tests.tree.world import CHILDREN, DELETED, EPHEMERAL, SECRET, Client, TreeH
 from znoded.jute.errors import ErrorCode
 from znoded.jute.ops import Op
 from znoded.tree.proposals import attach_session, close_unconnected, commit_probe, new_session
-from znoded.tree.sessions import as_long, attach_member, next_attach, password_unless_ended, session_password
+from znoded.tree.sessions import (
+    as_long,
+    attach_mark,
+    attach_member,
+    internal_attach,
+    is_internal,
+    next_attach,
+    password_unless_ended,
+    session_password,
+)
 
 MOVED = ErrorCode.SESSION_MOVED
 
@@ -207,3 +216,9 @@ def test_the_numbers_of_each_member_grow(tree: TreeHarness) -> None:
     tree.session(first + 1)
     tree.session(as_long(0xFF << 56 | 1))
     assert tree.raw.session_numbers == {1: 6, 2: 5, 0xFF: 1}
+
+
+def test_an_internal_session_is_known_by_its_attach():
+    own, first = internal_attach(255, 0xFFFFFF), next_attach(0, 255, 0xFFFFFF)
+    assert [is_internal(each) for each in (own, first, next_attach(first, 1, 2), 0)] == [True, False, False, False]
+    assert (attach_member(own), attach_mark(own), own < 2**63) == (255, 0xFFFFFF, True)

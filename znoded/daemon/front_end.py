@@ -147,7 +147,7 @@ class FrontEnd(Generic[BackendT]):
         self.delivery = Delivery(
             state=state,
             availability=availability,
-            expiry_log=ExpiryLog(reactor, backend, last_clients, state.number),
+            expiry_log=ExpiryLog(reactor, backend, last_clients),
             clients=last_clients,
             pipeline=pipeline,
             handshake=handshake,

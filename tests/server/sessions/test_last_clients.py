@@ -176,16 +176,15 @@ def test_a_session_from_zookeeper_has_had_no_server_to_lose(process):
 
 
 def test_an_expiry_is_logged_by_the_leader_and_where_its_client_was(process):
-    places = 3, 4, AT_A_PROXY
-    for case in product(places, places, (False, True), ("", "decided", "leads")):
-        own, member, was_called, role = case
+    for case in product((3, AT_A_PROXY), (False, True), ("", "decided", "leads")):
+        member, was_called, role = case
         live = process.session(-2, 4_567, next_attach(0, member, 6))
         if was_called:
             call(process, live, Channel())
         live.closing, process.backend.leads = role == "decided", role == "leads"
         with capturedLogs() as events:
-            ExpiryLog(process.clock, process.backend, process.clients, own).expired(live, Ending())
-        assert len(events) == bool(role or was_called or own == member != AT_A_PROXY), case
+            ExpiryLog(process.clock, process.backend, process.clients).expired(live, Ending())
+        assert len(events) == bool(role or was_called), case
         for event in events:
             fields = [event[name] for name in ("event", "session", "timeout_ms", "member", "reason")]
             assert fields == ["session_expired", "0xfffffffffffffffe", 4_567, member, "unknown"]
@@ -196,8 +195,9 @@ def test_an_expiry_is_logged_by_the_leader_and_where_its_client_was(process):
 @pytest.mark.parametrize("reason", Reason)
 def test_only_a_timeout_is_logged_as_a_lack_of_heartbeats(process, reason):
     live = process.session(5, 4_567, next_attach(0, 3, 6))
+    live.closing = True
     with capturedLogs() as events:
-        ExpiryLog(process.clock, process.backend, process.clients, 3).expired(live, Ending(reason, "proxy a\nb"))
+        ExpiryLog(process.clock, process.backend, process.clients).expired(live, Ending(reason, "proxy a\nb"))
     (line,) = map(formatEvent, events)
     is_timeout = reason not in (Reason.UNKNOWN, Reason.CLOSED, Reason.OPERATOR, Reason.MOVED)
     assert (reason.text in line, "no heartbeat for 4567 ms" in line, "\n" in line) == (True, is_timeout, False)

@@ -27,6 +27,8 @@ class SessionLock(TypedDict):
     lock: str
     state: str
     token: int
+    #: Whether the lock passed to it after its client's last request.
+    was_silent: bool
     path: str
 
 

@@ -26,6 +26,8 @@ class HolderRow(TypedDict):
     #: When its znode was deleted; None if it still holds the lock.
     to_ms: int | None
     to_revision: int | None
+    #: Whether the lock passed to it after its client's last request, so that the client may never have known.
+    was_silent: bool
     outcome: Outcome
     #: The author of that deletion.
     end: AuthorFields | None

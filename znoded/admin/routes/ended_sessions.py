@@ -12,10 +12,11 @@ from znoded.admin.responses.clients import EndedSession
 from znoded.admin.routes.changes import author_fields
 from znoded.admin.routes.session_locks import locks_of
 from znoded.admin.routes.session_znodes import SINGLE_PATHS, without_extras
-from znoded.admin.routes.sessions import MAX_ID, session_text
+from znoded.admin.routes.sessions import session_in, session_text
 from znoded.admin.routes.subtree_changes import verdicts
 from znoded.api.items import text_of
 from znoded.api.reads import PATHS_BYTES, Reads, ZnodeReader, history_errors
+from znoded.common.lock_queue import HOLDS
 from znoded.jute.primitives import LONG
 from znoded.net.http.errors import RouteError, bad_request, conflict
 from znoded.tree.history.authors import Author, Cause, decode_author, encode_author
@@ -57,7 +58,7 @@ class EndedSessions:
 
     async def story(self, call: Call) -> EndedSession:
         """Describe the end of the session `id`, if the caller may see any of the ephemerals that went with it."""
-        if (number := call.number("id", maximum=MAX_ID)) is None:
+        if (number := session_in(call)) is None:
             raise bad_request("id is required: GET /sessions/ended?id=0x100...", field="id")
         session_id, name = as_long(number), session_text(number)
         await self._reads.barrier(is_serializable=call.is_serializable)
@@ -123,6 +124,8 @@ class EndedSessions:
         paths = await without_extras(self._reads, deleted.czxids)
         paths.sort()
         locks = await locks_of(self._reads, paths[:MAX_LOCKS], end.revision - 1)
+        held = {path: deleted.czxids[path] for path, (_, state) in locks.items() if state == HOLDS}
+        waited = await self._waiting_at(held, author.silent_from_ms(end.time_ms))
         return {
             "id": name,
             "revision": end.revision,
@@ -132,13 +135,28 @@ class EndedSessions:
             "server": ending.server or None,
             "timeout_ms": author.timeout_ms,
             "locks": [
-                {"lock": text_of(lock), "state": state, "token": deleted.czxids[path], "path": text_of(path)}
+                {
+                    "lock": text_of(lock),
+                    "state": state,
+                    "token": deleted.czxids[path],
+                    "was_silent": path in waited,
+                    "path": text_of(path),
+                }
                 for path, (lock, state) in sorted(locks.items())
             ],
             "ephemerals": list(map(text_of, paths)),
             "has_hidden": deleted.has_hidden,
             "has_more": deleted.has_more,
         }
+
+    async def _waiting_at(self, czxids: dict[bytes, int], time_ms: int | None) -> set[bytes]:
+        """Return those of the contenders that still waited at `time_ms`, as far as the history tells."""
+        history = self._tree.history
+        if not czxids or time_ms is None or time_ms < history.oldest_time_ms():
+            return set()
+        revision = history.revision_at(time_ms)
+        locks = await locks_of(self._reads, [path for path in czxids if czxids[path] <= revision], revision)
+        return {path for path, (_, state) in locks.items() if state != HOLDS}
 
     def _creator(self, session_id: int, deleted: _Deleted) -> Author | None:
         """Return the client that created the newest of a session's ephemerals, if the history still has that."""

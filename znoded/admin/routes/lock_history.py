@@ -83,6 +83,7 @@ def _row(found: Found, is_operator: bool) -> HolderRow:
         "from_revision": grant.revision if grant else None,
         "to_ms": end.time_ms if end else None,
         "to_revision": end.revision if end else None,
+        "was_silent": bool(grant and end and grant.revision > hold.contender.token and _was_silent_at(grant, end)),
         "outcome": _outcome(end, stat.ephemeral_owner),
         "end": author_fields(end.author, is_operator) if end else None,
     }
@@ -91,6 +92,12 @@ def _row(found: Found, is_operator: bool) -> HolderRow:
         own = next((each for each in authors if each["session"] == row["session"]), None)
         row["logins"], row["address"] = (own["logins"], own["address"]) if own else ([], None)
     return row
+
+
+def _was_silent_at(grant: Change, end: Change) -> bool:
+    author = decode_author(end.author)
+    silent_from_ms = author.silent_from_ms(end.time_ms) if author else None
+    return silent_from_ms is not None and grant.time_ms > silent_from_ms
 
 
 def _outcome(end: Change | None, owner: int) -> Outcome:

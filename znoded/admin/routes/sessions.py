@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Callable
 from heapq import nsmallest
 from http import HTTPStatus
@@ -24,6 +25,7 @@ from znoded.tree.proposals import expire_session
 from znoded.tree.sessions import Session, as_long, is_internal
 
 MAX_ID = (1 << 64) - 1
+_ID = re.compile(rb"\s*(?:(?P<decimal>-?[0-9]{1,20})|(?P<hex>(?:0x)?[0-9a-f]{1,16}))[\s,.:;]*", re.IGNORECASE)
 #: The most ephemeral paths shown per session in a list.
 LISTED_PATHS = 10
 LOGINS_TOPIC = "logins"
@@ -34,6 +36,17 @@ MAX_LOGIN_SESSIONS, LOGINS_BYTES = 50, 200
 def session_text(session_id: int) -> str:
     """Format a session id as ZooKeeper's logs do."""
     return f"0x{session_id & MAX_ID:x}"
+
+
+def session_in(call: Call) -> int | None:
+    """Return the parameter `id`, unsigned, in any form that a log or a client shows. Raises bad_request."""
+    if not call.texts("id"):
+        return None
+    if found := _ID.fullmatch(call.text("id")):
+        number = int(found["decimal"]) if found["decimal"] else int(found["hex"], 16)
+        if -(1 << 63) <= number <= MAX_ID:
+            return number & MAX_ID
+    raise bad_request("id must be a session's id, such as 0x1a2c1d3b52a0000", field="id")
 
 
 def logins_of(tracker: SessionTracker, clients: LastClients, session_id: int) -> Answer | None:
@@ -72,7 +85,7 @@ class Sessions:
 
     async def page(self, call: Call) -> SessionPage:
         """Return a page of the sessions whose ids follow `after`, or the single session `id`."""
-        only, after = call.number("id", maximum=MAX_ID), call.number("after", maximum=MAX_ID)
+        only, after = session_in(call), call.number("after", maximum=MAX_ID)
         with_logins, is_operator = call.number("identities", 0, 1), call.is_operator
         max_limit = MAX_LOGIN_SESSIONS if with_logins else MAX_SESSIONS
         limit = call.number("limit", 1, max_limit) or max_limit
@@ -122,7 +135,7 @@ class Sessions:
 
     async def expire(self, call: Call) -> ExpiredSession:
         """Expire the session that the parameter `id` names, and wait until it has ended."""
-        tree, number = self._tree, call.number("id", maximum=MAX_ID)
+        tree, number = self._tree, session_in(call)
         if number is None:
             raise bad_request("id is required: POST /sessions/expire?id=0x100...")
         await self._reads.barrier()

@@ -19,7 +19,7 @@ from znoded.admin.responses.znodes import REVISION
 from znoded.cli.connection.admin_client import AdminClient, AdminError
 from znoded.cli.connection.options import admin_options, connection_options
 from znoded.cli.connection.zk_client import Connection
-from znoded.cli.history.authors import ending_text
+from znoded.cli.history.authors import SILENT_HOLDER, ending_text
 from znoded.cli.output import is_terminal, json_option, print_json, print_line, print_table, printable, time_text, warn
 from znoded.common.lock_queue import HOLDS
 from znoded.common.units import counted
@@ -116,7 +116,10 @@ def _print_ended(ended: EndedSession) -> None:
             _print_fact(name, printable(value or "not known"))
     for lock in ended["locks"]:
         if lock["state"] == HOLDS:
-            _print_fact("held", f"{lock['lock']}, with token {lock['token']}")
+            _print_fact(
+                "held",
+                f"{lock['lock']}, with token {lock['token']}" + (f"; {SILENT_HOLDER}" if lock["was_silent"] else ""),
+            )
         else:
             _print_fact("waited for", lock["lock"])
     of_locks = {lock["path"] for lock in ended["locks"]}
@@ -144,7 +147,12 @@ def _print_fact(name: str, value: str) -> None:
 def expire_session(admin: AdminClient, session: str, as_json: bool) -> None:
     """Expire a SESSION (0x...), which frees its locks. Needs the operator token or the superuser."""
     query = urlencode({"id": session}, errors="replace")
-    response = admin.json(EXPIRE_SESSION.with_query(query), timeout_s=EXPIRE_TIMEOUT_S)
+    try:
+        response = admin.json(EXPIRE_SESSION.with_query(query), timeout_s=EXPIRE_TIMEOUT_S)
+    except AdminError as error:
+        if error.code != "no_session":
+            raise
+        raise click.ClickException(f"{error.message}; `znoded sessions` with its id says why it ended") from error
     if as_json:
         print_json(response)
     else:

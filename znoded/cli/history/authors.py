@@ -14,6 +14,8 @@ _CAUSES = {
     "zookeeper": "ZooKeeper",
     "server": "the cluster",
 }
+#: Said of a lock that passed to a session after its client's last request.
+SILENT_HOLDER = "its client was already silent at the grant, and may never have known"
 
 
 def author_text(author: AuthorFields | None) -> str | None:

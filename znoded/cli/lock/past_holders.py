@@ -9,7 +9,7 @@ from urllib.parse import urlencode
 
 from znoded.admin.responses.locks import LOCK_HISTORY, HolderRow
 from znoded.cli.connection.zk_client import Connection
-from znoded.cli.history.authors import author_text, ending_text
+from znoded.cli.history.authors import SILENT_HOLDER, author_text, ending_text
 from znoded.cli.history.deletions import PAGE_CHANGES, SUBTREE_TIMEOUT_S
 from znoded.cli.history.history import TERMINAL_CHANGES
 from znoded.cli.output import (
@@ -109,7 +109,8 @@ def _ending(holder: HolderRow) -> object:
     if outcome == "holds":
         return Coloured("still holds", "green")
     if outcome == "session_ended" and author:
-        return Coloured(f"session: {ending_text(author)}", "yellow" if author["cause"] == "expiry" else "")
+        text = f"session: {ending_text(author)}" + (f"; {SILENT_HOLDER}" if holder["was_silent"] else "")
+        return Coloured(text, "yellow" if author["cause"] == "expiry" else "")
     if outcome == "deleted":
         return Coloured(f"deleted by {author_text(author) or 'another client'}", "red")
     return outcome

@@ -55,6 +55,10 @@ class Author(NamedTuple):
     ending: Ending | None = None
     timeout_ms: int | None = None
 
+    def silent_from_ms(self, time_ms: int) -> int | None:
+        """If this is a session's timeout at `time_ms`, return a time after which its client was never answered."""
+        return time_ms - self.timeout_ms if self.timeout_ms and self.ending and self.ending.reason.is_timeout else None
+
 
 encode_author = _HEAD.pack
 

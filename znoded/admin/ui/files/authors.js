@@ -12,6 +12,8 @@ const CAUSES = {
 const SESSION_ENDS = ["close", "expiry"];
 const ABOUT_EPHEMERALS = [...SESSION_ENDS, "lock_delay"];
 
+export const silentHolder = () => h("div.muted", "Its client was already silent at the grant, and may never have known.");
+
 export const kindBadge = ({ kind }) => badge(...(KINDS[kind] ?? [kind.replace("acl_", "ACL "), "warn"]));
 
 /** Return [label, content] for the ACL before and after a change of the ACL, and nothing for other changes. */

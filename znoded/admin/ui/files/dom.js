@@ -78,6 +78,6 @@ export function refusal(error) {
   return empty("Not available", error.advice ? `${error.message}. ${error.advice}` : error.message);
 }
 
-export function searchBox(label, changed, value = "") {
+export function searchBox(label, changed = null, value = "") {
   return h("input", { type: "search", placeholder: label, "aria-label": label, value, oninput: changed });
 }

@@ -1,6 +1,6 @@
 // The Locks tab: all locks and elections, or the queue and the past holders of one.
 
-import { author } from "./authors.js";
+import { author, silentHolder } from "./authors.js";
 import { get, getConfirmedOrLocal } from "./data.js";
 import { badge, card, empty, facts, h, href, note, pathLink, searchBox, table } from "./dom.js";
 import { bytesOf, count, duration, textOf, time } from "./format.js";
@@ -48,8 +48,8 @@ function queue(lock) {
   ];
 }
 
-function ending({ outcome, end }) {
-  if (outcome === "session_ended") return [badge("session ended", end.cause === "expiry" ? "warn" : ""), h("div", end.reason_text), end.ended_by && h("div.mono", end.ended_by)];
+function ending({ outcome, end, was_silent }) {
+  if (outcome === "session_ended") return [badge("session ended", end.cause === "expiry" ? "warn" : ""), h("div", end.reason_text), end.ended_by && h("div.mono", end.ended_by), was_silent && silentHolder()];
   return outcome === "deleted" ? [badge("deleted by", "bad"), author({ author: end })] : outcome;
 }
 

@@ -1,7 +1,8 @@
 // The Sessions tab: the sessions of the cluster, or one with its ephemerals, or why one has ended.
 
+import { silentHolder } from "./authors.js";
 import { getConfirmedOrLocal } from "./data.js";
-import { card, empty, facts, h, href, note, pathLink, refusal, table } from "./dom.js";
+import { card, empty, facts, h, href, navigate, note, pathLink, refusal, searchBox, table } from "./dom.js";
 import { count, plural, rounded, time } from "./format.js";
 
 export const title = "Sessions";
@@ -62,7 +63,7 @@ function ended(session) {
       ["Server", session.server ?? known()], ["Timeout", session.timeout_ms ? timeout(session) : known()],
     ])),
     locks.length > 0 && card("Locks that went with it", table(["Lock or election", "State", "Token"],
-      locks.map(({ lock, state, token }) => [pathLink("locks", lock), ...(state === "holds" ? ["held", h("span.mono", `${token}`)] : ["waited", "–"])]))),
+      locks.map(({ lock, state, token, was_silent }) => [pathLink("locks", lock), ...(state === "holds" ? [["held", was_silent && silentHolder()], h("span.mono", `${token}`)] : ["waited", "–"])]))),
     others.length > 0 && card("Ephemerals that went with it", note(ephemerals({ ephemerals: others, ephemeral_count: others.length }, SINGLE_PATHS))),
     (session.has_hidden || session.has_more) && note("It had more ephemerals, which are hidden by ACLs or too many to show."),
   ];
@@ -85,5 +86,7 @@ export function open(page) {
   const show = (answer) => (!id ? list(answer, after, page.query.has("internal")) : answer.sessions ? single(answer) : ended(answer));
   const refused = (error) => h("section.card", error.code === "no_session" ? empty("No such session", "It was closed, or it expired. The history has its end only if ephemerals that you may read went with it.") : refusal(error));
   page.live(body, load, show, refused);
-  return [h("div.bar", h("h1", id ? `Session ${id}` : "Sessions")), body];
+  const field = searchBox("Open a live or ended session by its id");
+  field.addEventListener("keydown", ({ key }) => key === "Enter" && field.value.trim() && navigate(href("sessions", `/${field.value.trim()}`)));
+  return [h("div.bar", h("h1", id ? `Session ${id}` : "Sessions"), field), body];
 }
