@@ -113,7 +113,7 @@ def test_why_a_connection_closed(process, is_http, was_dropped, after_ms, troubl
         process.confirm()
         setattr(process.availability, trouble, True)
     channel.close(was_dropped) if is_http else close(process, connection, was_dropped)
-    assert reported(process) == {5: reason}
+    assert reported(process) == {5: Reason.TIMEOUT if is_http and reason is Reason.DISCONNECTED else reason}
 
 
 def test_only_the_last_connection_of_an_http_client_counts_and_only_for_a_while(process):

@@ -12,7 +12,7 @@ from znoded.admin.listener.route import Answer, Call
 from znoded.admin.responses.clients import ExpiredSession, SessionFields, SessionPage, SessionRow
 from znoded.admin.routes.client_addresses import MAX_SESSIONS, ClientAddresses, member_of
 from znoded.admin.routes.session_znodes import SINGLE_PATHS, without_extras
-from znoded.api.reads import PATHS_BYTES, Reads, ZnodeReader, first_paths
+from znoded.api.reads import PATHS_BYTES, SLICE, Reads, ZnodeReader, first_paths
 from znoded.net.http.errors import RouteError, bad_request, disk_full, outcome_unknown
 from znoded.net.reactor.interface import wall_ms
 from znoded.server.sessions.last_clients import LastClients
@@ -100,7 +100,7 @@ class Sessions:
         listed: list[Session] = []
         rows: list[SessionFields] = []
         owned: list[list[bytes]] = []
-        size_bytes = 0
+        size_bytes = unpaused = 0
         for session in [sessions[session_id] for session_id in ids[:limit]]:
             paths = await without_extras(self._reads, session.ephemerals or ())
             listed.append(session)
@@ -109,6 +109,9 @@ class Sessions:
             size_bytes += sum(map(len, owned[-1]))
             if size_bytes >= PATHS_BYTES:
                 break
+            if (unpaused := unpaused + len(paths)) >= SLICE:
+                unpaused = 0
+                await self._reads.pause()
         addresses, unanswered = await self._addresses.find(listed)
         for reply in await self._survey.ask(LOGINS_TOPIC, ids[: len(rows)]) if with_logins else ():
             for shown, found in zip(rows, reply.answer if isinstance(reply.answer, list) else (), strict=False):

@@ -108,7 +108,11 @@ class LastClients:
         for live in self._users.pop(channel, ()):
             del self._channel_of[live]
             if (client := live.client) is not None and client.is_api:  # at the leader, a report may have replaced it
-                ending = ending_in(client.ending)._replace(reason=self._why_closed(live, was_dropped))
+                reason = self._why_closed(live, was_dropped)
+                # A healthy server closes idle HTTP connections, which says nothing of their clients.
+                ending = ending_in(client.ending)._replace(
+                    reason=Reason.TIMEOUT if reason is Reason.DISCONNECTED else reason
+                )
                 self._replace(live, client._replace(ending=ending.encode()))
 
     def api_client(self, live: LiveSession) -> Ending | None:
