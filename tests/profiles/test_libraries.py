@@ -181,6 +181,7 @@ def test_a_renewed_certificate_is_used_at_the_next_connection_and_a_broken_one_i
     try:
         shutil.copy(site.app.pem, own)
         wait_until(lambda: client.connected)
+        client.exists("/")  # the login is over: Kazoo takes a disconnect during SASL for a refusal
         own.write_text("cut short")
         site.server.disconnect_clients()
         assert with_recipes(client)
