@@ -64,7 +64,7 @@ SIMULATED = [
 #: The same, for reconnect storms.
 STORMS = [
     Mutant("backlog-holds-no-expiry", HOLD, "if has_backlog:", "if False:"),
-    Mutant("backlog-holds-every-expiry", HOLD, " and not self._has_server(live, now_ms)", ""),
+    Mutant("backlog-holds-every-expiry", HOLD, " and not self.has_reported(live.server_id, live, now_ms)", ""),
     Mutant("flood-extends-the-hold", HOLD, "deadline_ms + self._max_hold_ms", "now_ms + self._max_hold_ms"),
     Mutant("client-that-was-sent-away-has-a-server", LEASES, "self.orphans.add(live)", "pass"),
     Mutant(

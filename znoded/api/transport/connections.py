@@ -55,7 +55,7 @@ class ApiChannel(LimitedChannel):
 
     def connectionLost(self, reason: Failure = DONE) -> None:
         # A client that asks for `Connection: close` has ended the connection, although this server closes it.
-        was_dropped = not self._is_closing or not (self.persistent or self._is_draining)
+        was_dropped = not self.is_closing or not (self.persistent or self._is_draining)
         super().connectionLost(reason)
         for callback in self._on_close:
             callback(self, was_dropped)

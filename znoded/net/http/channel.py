@@ -216,6 +216,11 @@ class LimitedChannel(HTTPChannel):
         return bool(self._waitingForTransport)
 
     @property
+    def is_closing(self) -> bool:
+        """Whether this server has begun to close the connection, or it is closed."""
+        return self._is_closing
+
+    @property
     def is_answering(self) -> bool:
         """Whether a complete request has arrived and its response is still in progress."""
         return bool(self._handlingRequest) and not self._is_closing
