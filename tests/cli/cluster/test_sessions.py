@@ -1,5 +1,7 @@
 """`znoded sessions` and `expire-session`."""
 
+from kazoo.security import make_digest_acl
+
 from tests.cli.running import Znoded, connected
 from tests.cli.scripted import marks, numbers, rows
 
@@ -46,6 +48,18 @@ def test_a_live_session_shows_its_logins_and_an_internal_one_is_labelled(scripte
         ("h:9", "-"),
         ("internal", "-"),
     ]
+
+
+def test_a_story_that_acls_leave_incomplete_fails(memory_server):
+    znoded = Znoded(memory_server.address, memory_server.admin_port)
+    with connected(memory_server.address) as client:
+        session = hex(client.client_id[0])
+        client.create("/told", ephemeral=True)
+        client.create("/untold", ephemeral=True, acl=[make_digest_acl("ann", "pw", all=True)])
+    for options in (), ("--json",):
+        shown = znoded("sessions", session, *options)
+        assert (shown.status, "/told" in shown.out, "/untold" in shown.out) == (1, True, False)
+    assert "/untold" in znoded.ok("sessions", session, "--auth", "digest:ann:pw")
 
 
 def test_the_story_of_an_ended_session(memory_server):

@@ -35,7 +35,7 @@ PATHS_SHOWN = 3
 @click.argument("session", required=False)
 @json_option
 @connection_options
-def sessions(connection: Connection, session: str | None, as_json: bool) -> None:
+def sessions(connection: Connection, session: str | None, as_json: bool) -> int:
     """List the sessions of the cluster; or show one SESSION, and why it ended if it has.
 
     Only operators see logins, and the client of an ended session.
@@ -50,7 +50,7 @@ def sessions(connection: Connection, session: str | None, as_json: bool) -> None
             print_json([ended])
         else:
             _print_ended(ended)
-        return
+        return int(ended["has_hidden"] or ended["has_more"])
     found = [each for page in pages for each in page["sessions"]]
     unanswered = {name: why for page in pages for name, why in page["unanswered"].items()}
     if any(each["address"] is None and not each.get("internal") for each in found):
@@ -58,15 +58,16 @@ def sessions(connection: Connection, session: str | None, as_json: bool) -> None
             warn(f"addresses may be missing: {name} {why}")
     if as_json:
         print_json(found)
-        return
+        return 0
     headings = "SESSION", "MEMBER", "ADDRESS", "TIMEOUT MS", "EPHEMERALS", "PATHS"
     if session is None:
         print_table(headings, map(_row, found))
-        return
+        return 0
     logins = found[0].get("identities")
     print_table((*headings, "LOGINS"), [(*_row(found[0]), "anonymous" if logins == "" else logins)])
     for path in found[0]["ephemerals"]:
         print_line(path)
+    return 0
 
 
 def _pages(admin: AdminClient, session: str | None) -> Iterator[SessionPage]:
@@ -95,7 +96,7 @@ def _ended(admin: AdminClient, session: str, missing: AdminError) -> EndedSessio
     oldest = time_text(admin.json(REVISION)["oldest_time_ms"])
     raise click.ClickException(
         f"{missing.message}, and no record of its end. The history reaches back to {oldest}, and has the end of a "
-        "session only if ephemerals that you may read went with it. The leader's log has every expiry"
+        "session only if ephemerals that you may read went with it. The leader logs expiries"
     )
 
 
