@@ -55,6 +55,10 @@ class LossMeter:
                     connection.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, percent < HEAVY_PERCENT)
         self.percent = percent if percent >= MIN_PERCENT else 0
 
+    def skip_sample(self) -> None:
+        """Repeat the last sample, so that the window keeps its length in time. The next sample catches up."""
+        self._samples.append(self._samples[-1])
+
     def _recent_counts(self, count: int) -> tuple[int, int]:
         (lost_before, sent_before), (lost, sent) = self._samples[-min(count, len(self._samples))], self._samples[-1]
         return max(0, lost - lost_before), (sent - sent_before) % _WRAP

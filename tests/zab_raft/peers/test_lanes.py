@@ -8,8 +8,9 @@ import pytest
 from twisted.internet.task import Clock
 
 from tests.zab_raft.peers.loop import connect
+from znoded.net import packet_loss
 from znoded.zab_raft.core.messages import AppendRequest, AppendResponse, Heartbeat, ReadRequest, VoteRequest
-from znoded.zab_raft.peers.lanes import CHECK_S, Lanes, Overtaking, is_control
+from znoded.zab_raft.peers.lanes import CHECK_S, RECEIPT_S, Lanes, Overtaking, Receipts, is_control
 from znoded.zab_raft.peers.wire import DigestRequest, Forward, FrameKind, Required, encode_frame
 
 BEAT = Heartbeat(1, 2, 1, 0, 0)
@@ -157,3 +158,45 @@ def test_reports_leave_in_one_send_before_whatever_follows(then):
     elif then == "close":
         lanes.close()
     control.send.assert_called_once_with(b"".join(frames))
+
+
+def test_a_receipt_is_sent_at_once_or_at_the_end_of_a_pause_and_an_idle_link_has_no_timer():
+    clock, connection = Clock(), Mock()
+    receipts = Receipts(clock, connection, 1)
+
+    def reported():
+        return [int.from_bytes(each.args[0][4:]) for each in connection.send.call_args_list]
+
+    receipts.arrived(4)
+    assert (reported(), clock.getDelayedCalls()) == ([4], [])
+    for _ in range(3):
+        clock.advance(RECEIPT_S / 4)
+        receipts.arrived(10)
+    assert reported() == [4]
+    clock.advance(RECEIPT_S / 3)
+    assert (reported(), clock.getDelayedCalls()) == ([4, 34], [])
+    clock.advance(2 * RECEIPT_S)
+    receipts.arrived(4)
+    assert reported() == [4, 34, 38]
+
+
+def test_loss_is_sampled_once_a_second_on_an_idle_link_and_at_each_check_with_entries_or_loss(monkeypatch):
+    counts = Mock(return_value=(0, 0))
+    monkeypatch.setattr(packet_loss, "_counts", counts)
+    clock = Clock()
+    lanes = Lanes(clock, Mock(closing=False), Overtaking(600), Mock()).start(Mock(closing=False))
+
+    def samples_in_a_second(*frames):
+        counts.reset_mock()
+        for _ in range(round(1 / CHECK_S)):
+            assert all(map(lanes.send, frames))
+            clock.advance(CHECK_S)
+        return counts.call_count // 2
+
+    assert samples_in_a_second(encode_frame(FrameKind.FORWARD, FORWARD)) == 5
+    assert samples_in_a_second(encode_frame(FrameKind.RAFT, BEAT)) == 1
+    counts.return_value = 1, 100
+    assert (samples_in_a_second(), lanes.loss.packets) == (5, 2)
+    for _ in range(5):
+        samples_in_a_second()
+    assert (samples_in_a_second(), lanes.loss.packets) == (1, 0)

@@ -67,27 +67,32 @@ def is_control(encoded: bytes) -> bool:
 
 
 class Receipts:
-    """Periodically tells a peer how many bytes have arrived on the connection that carries its log entries."""
+    """Tells a peer how many bytes have arrived on the connection that carries its log entries.
+
+    The first bytes are reported at once. Those that arrive in the pause after a receipt are reported at its end.
+    """
 
     def __init__(self, reactor: Reactor, connection: PeerConnection, election_s: float) -> None:
+        self._reactor = reactor
         self._connection = connection
-        self._arrived_bytes = self._reported_bytes = 0
-        self._is_pausing = False
-        self._timer = Periodic(reactor, self._send_receipt)
-        self._timer.start(RECEIPT_S if election_s >= 1 else RECEIPT_S / 2, now=False)
+        self._pause_s = RECEIPT_S if election_s >= 1 else RECEIPT_S / 2
+        self._arrived_bytes = 0
+        self._pause_end_s = reactor.seconds()
+        self._is_scheduled = False
 
     def arrived(self, size_bytes: int) -> None:
         self._arrived_bytes += size_bytes
-        if not self._is_pausing:
+        if self._is_scheduled:
+            return
+        if (delay_s := self._pause_end_s - self._reactor.seconds()) > 0:
+            self._is_scheduled = True
+            self._reactor.callLater(delay_s, self._send_receipt)
+        else:
             self._send_receipt()
 
     def _send_receipt(self) -> None:
-        self._is_pausing = self._arrived_bytes > self._reported_bytes
-        if self._is_pausing:
-            self._reported_bytes = self._arrived_bytes
-            self._connection.send(frame(_RECEIPT.pack(self._reported_bytes)))
-        elif self._connection.closing:
-            self._timer.stop()
+        self._is_scheduled, self._pause_end_s = False, self._reactor.seconds() + self._pause_s
+        self._connection.send(frame(_RECEIPT.pack(self._arrived_bytes)))
 
 
 class Overtaking:
@@ -156,6 +161,8 @@ class Lanes:
         #: Buffered reports, which are sent with the next control frame or in the next reactor iteration.
         self._reports = b""
         self._checks = 0
+        #: The bytes sent on the entries connection when the packet loss was last sampled; None before that.
+        self._sampled_bytes: int | None = None
         self._timer = Periodic(reactor, self._check, fixed_delay=True)
         self._add(entries)
 
@@ -269,15 +276,23 @@ class Lanes:
             self._timer.stop()
             return
         self._checks += 1
-        self.loss.sample([connection.transport for connection in self._connections])
-        if self.loss.percent:
-            self._on_loss(self.loss.percent)
+        self._measure_loss()
         self._overtaking.check()
         self._release()
         if self._overtaking.is_dead:
             self.close()
         elif self._checks % CHECKS_PER_KEEP_ALIVE == 0:
             self._send_keep_alives()
+
+    def _measure_loss(self) -> None:
+        """Sample the packet loss while entries are sent or packets are lost, and otherwise after each keep-alive."""
+        if self._sampled_bytes == self._overtaking.sent_bytes and not self.loss.packets:
+            self.loss.skip_sample()
+            return
+        self._sampled_bytes = self._overtaking.sent_bytes
+        self.loss.sample([connection.transport for connection in self._connections])
+        if self.loss.percent:
+            self._on_loss(self.loss.percent)
 
     def _send_keep_alives(self) -> None:
         self._send_entries(_KEEP_ALIVE)
