@@ -22,6 +22,7 @@ from znoded.zab_raft.replica.event_log import EventLog
 from znoded.zab_raft.replica.fitness.fitness import Fitness
 from znoded.zab_raft.replica.fitness.meter import Meter
 from znoded.zab_raft.replica.fitness.ranking import outlasts_restart
+from znoded.zab_raft.replica.idle import IdleDetector
 from znoded.zab_raft.replica.leadership.elections import Elections
 from znoded.zab_raft.replica.leadership.handover import Handover
 from znoded.zab_raft.replica.loop.applier import Applier
@@ -154,6 +155,17 @@ class RunningReplica:
             events=events,
         )
         self.meter = Meter(node, reactor, options, log, checkpointer, environment.cpu_s)
+        self._idle = IdleDetector(
+            node,
+            peers=peers,
+            log=log,
+            checkpointer=checkpointer,
+            throttle=proposals.throttle,
+            backpressure=self.backpressure,
+            meter=self.meter,
+            fitness=fitness,
+            handover=self.handover,
+        )
         self._log_reads = LogReads(node, driver, directory, environment.make_pool(), events)
         applier = Applier(
             driver,
@@ -268,9 +280,21 @@ class RunningReplica:
     def _tick(self) -> None:
         if self._driver.failed:
             return
-        node = self.node
-        self._driver.guarded(node.tick)
+        self._driver.guarded(self.node.tick)
         self._reads.tick()
+        self.fitness.tick()
+        is_idle = self._idle.tick()
+        if not self._options.standalone:
+            self.meter.set_idle(is_idle)
+        self._driver.guarded(self.digests.tick, self.node, self.members.leads)
+        if not is_idle or self.fitness.is_report_due:
+            self._run_jobs()
+            self._idle.jobs_ran()
+        self._driver.run_once()
+
+    def _run_jobs(self) -> None:
+        """Run the part of a tick that an idle replica needs only once a second. See `IdleDetector`."""
+        node = self.node
         self._had_synced = self.reaches_leader and self.has_synced
         self.log.notes.tick(node.durably_applied_index)
         if node.checkpoint_wanted and not self.checkpointer.is_stuck:
@@ -279,10 +303,8 @@ class RunningReplica:
         self.members.admit(node)
         if self.members.leads:
             self.elections.upgrade.tick(node)
-        self._driver.guarded(self.digests.tick, node, self.members.leads)
-        leaders = self.fitness.reports.get(node.leader)
         measured = self.meter.tick(
-            leaders.committed_index if leaders else 0,
+            self.fitness.leaders_commit,
             self.reaches_leader and not self._options.standalone,
             has_slow_disk=self.fitness.ranks[node.id].cause == "disk_slow",
         )
@@ -292,7 +314,7 @@ class RunningReplica:
             self.rollbacks.tick()
             if not self.members.had_leader:
                 self.copy_check.tick()
-            self.fitness.tick(self.backpressure.with_rates(measured))
+            self.fitness.update(self.backpressure.with_rates(measured))
             self._set_durable(outlasts_restart(self.fitness.reports, node.configuration))
             self.handover.tick()
             self.snapshots.tick()
@@ -300,7 +322,6 @@ class RunningReplica:
         if self.is_being_repaired and node.applied_index and not node.raft.is_below_floor:
             self.is_being_repaired = False
             self.checkpointer.in_thread(finish_repair, self._directory)
-        self._driver.run_once()
 
     def keep_alive(self) -> None:
         """Send heartbeats if the regular tick is overdue. Called often during long work on the reactor."""

@@ -59,9 +59,9 @@ class Fitness:
         self._events = events
         self._seconds = seconds
         self._scale = options.time_scale
-        self._window_ticks = round(WINDOW_S * self._scale * 1000 / options.heartbeat_ms)
+        self.window_ticks = round(WINDOW_S * self._scale * 1000 / options.heartbeat_ms)
         self._quiet_ticks = max(1, QUIET_MS // options.heartbeat_ms)
-        self._alert_until_tick = self._window_ticks
+        self._alert_until_tick = self.window_ticks
         self._configuration = node.configuration
         self._ticks, self._ticked_s, self._step_s = 0, seconds(), 0.0
         #: When each member's last report arrived: (tick, ms). Reports expire by ticks, since a busy member may not have
@@ -79,7 +79,7 @@ class Fitness:
         if (report := Report.decode(payload)) is None:
             return
         now_ms = round(self._seconds() * 1000)
-        round_trips_ms = self._round_trips_ms.setdefault(raft_id, deque(maxlen=self._window_ticks))
+        round_trips_ms = self._round_trips_ms.setdefault(raft_id, deque(maxlen=self.window_ticks))
         if abs(report.distance_ms - self.reports.get(raft_id, report).distance_ms) > DISTANCE_MARGIN_MS:
             self.alert()
         if report.echo_ms:
@@ -97,23 +97,40 @@ class Fitness:
 
     def alert(self) -> None:
         """Exchange health reports at every tick for a while, because a member's health has changed or is bad."""
-        self._alert_until_tick = self._ticks + self._window_ticks
+        self._alert_until_tick = self._ticks + self.window_ticks
 
-    def tick(self, measured: Report) -> None:
-        """When due, send this member's health measurements to the others, and rate every member's health anew."""
+    @property
+    def is_alert(self) -> bool:
+        return self._ticks <= self._alert_until_tick
+
+    @property
+    def is_report_due(self) -> bool:
+        return self._ticks % self._quiet_ticks == 0 or self.is_alert
+
+    @property
+    def leaders_commit(self) -> int:
+        """The commit index in the latest report of another member that leads, or 0."""
+        leader = self._node.leader
+        return self.reports[leader].committed_index if leader != self._node.id and leader in self.reports else 0
+
+    def tick(self) -> None:
+        """Let old reports expire, and look for packet loss or a new configuration. Call this at every tick."""
         node, now_s = self._node, self._seconds()
         self._ticks += 1
         # The step is capped, so that a single pause does not count as a lasting fault.
         self._step_s, self._ticked_s = min((now_s - self._ticked_s) / self._scale, 1), now_s
-        self._forget_before(self._ticks - self._window_ticks)
-        if (
-            is_urgent(measured, self.reports[node.id])
-            or self._peers.has_any_loss()  # between followers, loss is measured on the reports' packets
-            or node.configuration is not self._configuration
-        ):
+        self._forget_before(self._ticks - self.window_ticks)
+        # Between followers, loss is measured on the reports' packets.
+        if self._peers.has_any_loss() or node.configuration is not self._configuration:
             self._configuration = node.configuration
             self.alert()
-        if self._ticks <= self._alert_until_tick or self._ticks % self._quiet_ticks == 0:
+
+    def update(self, measured: Report) -> None:
+        """When due, send this member's health measurements to the others, and rate every member's health anew."""
+        node = self._node
+        if is_urgent(measured, self.reports[node.id]):
+            self.alert()
+        if self.is_report_due:
             self._report(measured)
             return
         for raft_id, progress in node.progress.items():

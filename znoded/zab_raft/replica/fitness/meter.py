@@ -11,6 +11,7 @@ from twisted.logger import Logger
 
 from znoded.net.reactor.interface import Reactor
 from znoded.zab_raft.core.node import Node
+from znoded.zab_raft.replica.fitness.ranking import MARGIN_MS
 from znoded.zab_raft.replica.fitness.report import WINDOW_S, Report
 from znoded.zab_raft.replica.loop.log_writer import LogWriter
 from znoded.zab_raft.replica.options import ReplicaOptions
@@ -25,6 +26,8 @@ STALL_ELECTIONS = 3
 HUNG_ELECTIONS = 20
 #: Jitters the sampling interval. A fixed interval could align with a CPU quota's period and miss the throttling.
 GOLDEN_RATIO = 0.618034
+#: An idle member's sampling interval is this many times as long, since each sample wakes the process.
+IDLE_STRIDE = 5
 
 
 class Meter:
@@ -46,6 +49,8 @@ class Meter:
         #: When the data files were last seen in place; None if they are lost, or were not checked yet.
         self.files_seen_s: float | None = None
         self.has_lost_files = False
+        #: How many samples were clearly late, or saw a log write.
+        self.eventful_samples = 0
         self._node = node
         self._reactor = reactor
         self._options = options
@@ -53,25 +58,42 @@ class Meter:
         self._checkpointer = checkpointer
         self._cpu_s = cpu_s
         self._timer: IDelayedCall | None = None
+        self._phase = 0.0
+        self._is_idle = False
         #: Recent samples: (time, CPU time, timer lag, duration of the current log write or None).
         self._samples: deque[tuple[float, float, float, float | None]] = deque([(reactor.seconds(), cpu_s(), 0, None)])
         self._progress: dict[str, tuple[object, int]] = {}
         self._goal_index = self._fsync_ms = 0
         self._held_until_s = 0.0
 
-    def start(self, phase: float = 0.0) -> None:
-        """Start sampling CPU time, reactor lag and log write time. The first sample is in 0.5 + `phase` heartbeats."""
-        delay_s = (0.5 + phase) * self._options.heartbeat_ms / 1000
-        self._timer = self._reactor.callLater(delay_s, self._sample, self._reactor.seconds() + delay_s, phase)
+    def start(self) -> None:
+        """Start sampling CPU time, reactor lag and log write time, about once a heartbeat."""
+        phase, self._phase = self._phase, (self._phase + GOLDEN_RATIO) % 1
+        delay_s = (0.5 + phase) * self._options.heartbeat_ms / 1000 * (IDLE_STRIDE if self._is_idle else 1)
+        self._timer = self._reactor.callLater(delay_s, self._sample, self._reactor.seconds() + delay_s)
 
     def stop(self) -> None:
         if self._timer and self._timer.active():
             self._timer.cancel()
 
-    def _sample(self, due_s: float, phase: float) -> None:
-        self.start((phase + GOLDEN_RATIO) % 1)
+    def set_idle(self, is_idle: bool) -> None:
+        """Sample rarely while the member is idle. Call this at every tick.
+
+        An idle tick repeats the last sample, so that one late sample weighs no more than at the full rate.
+        """
+        was_idle, self._is_idle = self._is_idle, is_idle
+        if is_idle:
+            self._samples.append(self._samples[-1])
+        elif was_idle:
+            self.stop()
+            self.start()
+
+    def _sample(self, due_s: float) -> None:
+        self.start()
         now_s, samples = self._reactor.seconds(), self._samples
-        samples.append((now_s, self._cpu_s(), now_s - due_s, self._log.queue.write_s(since_s=samples[-1][0])))
+        lag_s, write_s = now_s - due_s, self._log.queue.write_s(since_s=samples[-1][0])
+        self.eventful_samples += 1000 * lag_s > MARGIN_MS or write_s is not None
+        samples.append((now_s, self._cpu_s(), lag_s, write_s))
         while samples[1][0] < now_s - WINDOW_S * self._options.time_scale:
             samples.popleft()
 

@@ -122,6 +122,11 @@ class Handover:
         leadership = self._node.raft.leadership
         return leadership is not None and leadership.transferee != NOBODY
 
+    @property
+    def is_pending(self) -> bool:
+        """Whether `tick` is timing a transfer: how long this leader has been outranked, or the pause after a try."""
+        return self._outranked_s > 0 or self._quiet_ticks > 0
+
     def _successors(self) -> list[Successor]:
         node, fitness = self._node, self._fitness
         return [
