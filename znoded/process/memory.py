@@ -7,6 +7,7 @@ import re
 import resource
 from collections.abc import Iterator
 from contextlib import suppress
+from functools import lru_cache
 from pathlib import Path, PurePosixPath
 from typing import NamedTuple
 
@@ -47,7 +48,7 @@ def _resource_limits(root: Path, map_bytes: int) -> Iterator[MemoryLimit]:
     if (data_bytes := resource.getrlimit(resource.RLIMIT_DATA)[0]) != resource.RLIM_INFINITY:
         yield MemoryLimit(data_bytes, "ulimit -d")
     if (space_bytes := resource.getrlimit(resource.RLIMIT_AS)[0]) != resource.RLIM_INFINITY:
-        sizes_kib = dict(re.findall(r"^(Vm\w+):\s+(\d+) kB", _read(root / "proc/self/status"), re.MULTILINE))
+        sizes_kib = dict(re.findall(r"^(Vm\w+):\s+(\d+) kB", _read(f"{root}/proc/self/status"), re.MULTILINE))
         mapped_bytes = (int(sizes_kib.get("VmSize", 0)) - int(sizes_kib.get("VmData", 0))) << 10
         if mapped_bytes < map_bytes:
             mapped_bytes += map_bytes
@@ -56,33 +57,46 @@ def _resource_limits(root: Path, map_bytes: int) -> Iterator[MemoryLimit]:
 
 def _cgroup_limits(root: Path) -> Iterator[int]:
     """Yield the memory limits, in bytes, of the process's cgroup and all its ancestors."""
+    limits, statistics = _cgroup_files(root, _read(f"{root}/proc/self/cgroup"), _read(f"{root}/proc/self/mountinfo"))
+    for path in limits:
+        if (text := _read(path).strip()).isdecimal():
+            yield int(text)
+    for path in statistics:
+        yield from map(int, _INHERITED.findall(_read(path)))
+
+
+@lru_cache(1)
+def _cgroup_files(root: Path, cgroups: str, mountinfo: str) -> tuple[list[str], list[str]]:
+    """Return the paths of the limit files and of memory.stat, given the texts of /proc/self/{cgroup,mountinfo}."""
     groups = {}
-    for controllers, group in re.findall(r"^\d+:([^:]*):(.*)$", _read(root / "proc/self/cgroup"), re.MULTILINE):
+    limits: list[str] = []
+    statistics: list[str] = []
+    for controllers, group in re.findall(r"^\d+:([^:]*):(.*)$", cgroups, re.MULTILINE):
         if not controllers or "memory" in controllers.split(","):
             groups["cgroup" if controllers else "cgroup2"] = PurePosixPath(group)
     mounts = r"^(?:\S+ ){3}(\S+) (\S+) .* - (cgroup2?) \S* (\S+)$"
-    for top, mount_point, kind, options in re.findall(mounts, _read(root / "proc/self/mountinfo"), re.MULTILINE):
+    for top, mount_point, kind, options in re.findall(mounts, mountinfo, re.MULTILINE):
         if kind not in groups or (kind == "cgroup" and "memory" not in options.split(",")):
             continue
         top, group = _unescaped(top), groups[kind]
         if not group.is_relative_to(top) or ".." in group.parts:
             continue  # a mount of another part of the hierarchy
         directory, below = root / _unescaped(mount_point).lstrip("/"), group.relative_to(top)
-        for each in (below, *below.parents):
-            texts = [_read(directory / each / name).strip() for name in _LIMIT_FILES[kind]]
-            yield from (int(text) for text in texts if text.isdecimal())
+        limits += (str(directory / each / name) for each in (below, *below.parents) for name in _LIMIT_FILES[kind])
         if kind == "cgroup":
-            yield from map(int, _INHERITED.findall(_read(directory / below / "memory.stat")))
+            statistics.append(str(directory / below / "memory.stat"))
+    return limits, statistics
 
 
 def _unescaped(path: str) -> str:
     return re.sub(r"\\([0-7]{3})", lambda match: chr(int(match[1], 8)), path)
 
 
-def _read(path: Path) -> str:
+def _read(path: str) -> str:
     """Return a file's text, or an empty string if the file is missing or access is denied."""
     try:
-        return os.fsdecode(path.read_bytes())
+        with open(path, "rb", buffering=0) as file:
+            return os.fsdecode(file.read())
     except (FileNotFoundError, NotADirectoryError, PermissionError):
         return ""
 
