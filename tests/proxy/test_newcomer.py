@@ -17,13 +17,13 @@ NEW = "c:1"
 NUMBER = ord("c")
 
 
-def asks(net, monkeypatch, secret=b"", is_waiting=True):
+def asks(net, monkeypatch, secret=b"", is_waiting=True, has_leader=lambda: False):
     """Whether the new server finds that it is to serve as a proxy."""
     monkeypatch.setattr(newcomer, "route_of", lambda *_: Route(net._connect, secret))
     members = {str(ord(each[0])): {"peer": each, "client": f"{each}0"} for each in (A, B, NEW)}
     found = []
     config = parse({"member": NUMBER, "cluster": {"members": members}})
-    UnlistedMonitor(config, net.clock, lambda: is_waiting, lambda: found.append(True)).start()
+    UnlistedMonitor(config, net.clock, lambda: is_waiting, has_leader, lambda: found.append(True)).start()
     net.wait(WAIT_S + 2)
     return found == [True]
 
@@ -35,6 +35,13 @@ def test_only_an_authenticated_waiting_server_that_is_not_listed_becomes_a_proxy
     assert not asks(net, monkeypatch, is_waiting=False)
     set_members(net, server, A, B, NEW)
     assert not asks(net, monkeypatch)
+
+
+def test_a_server_that_has_seen_a_leader_is_never_checked_again(net, monkeypatch):
+    cluster(net, A, B)
+    answers = [True, False]
+    assert not asks(net, monkeypatch, has_leader=answers.pop)
+    assert not answers
 
 
 def test_it_waits_where_no_member_has_a_leader(net, monkeypatch):

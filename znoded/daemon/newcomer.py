@@ -48,20 +48,21 @@ class MemberOrProxy:
     def _watch_member(self, process: Process, replica: Replica) -> list[Feature]:
         if not may_follow(process.config):
             return []
-        had_leader = False
 
         def is_waiting() -> bool:
-            """Return whether the replica is up but has not seen a leader, as with a new or a removed member.
+            """Return whether the replica is up and may be a new or a removed member.
 
             Such a server may become a proxy. One with imported or restored data must not: it would seem to serve it.
             """
-            nonlocal had_leader
-            had_leader = had_leader or replica.has_leader
             is_open = replica.waits_for_peers or replica.has_joined
-            return is_open and not had_leader and not replica.directory.meta.seed
+            return is_open and not replica.directory.meta.seed
 
         watch = UnlistedMonitor(
-            process.config, process.reactor, is_waiting, partial(self._switch, process, True, _UNLISTED)
+            process.config,
+            process.reactor,
+            is_waiting,
+            lambda: replica.has_leader,
+            partial(self._switch, process, True, _UNLISTED),
         )
         return [Feature(watch.start, watch.stop)]
 

@@ -54,12 +54,19 @@ def _others(config: Config) -> tuple[str, ...]:
 class UnlistedMonitor:
     """Detects that this server is missing from the cluster's membership, and then calls `then()`.
 
-    While `is_waiting()` says that this server has yet to join, it asks the other members for their member lists.
+    While `is_waiting()` says that this server has yet to join, it asks the other members for their member lists. It
+    stops once `has_leader()` is true.
     """
 
     def __init__(
-        self, config: Config, reactor: Reactor, is_waiting: Callable[[], bool], then: Callable[[], None]
+        self,
+        config: Config,
+        reactor: Reactor,
+        is_waiting: Callable[[], bool],
+        has_leader: Callable[[], bool],
+        then: Callable[[], None],
     ) -> None:
+        self._has_leader = has_leader
         self._config = config
         self._reactor = reactor
         self._is_waiting = is_waiting
@@ -82,6 +89,9 @@ class UnlistedMonitor:
 
     def _check(self) -> None:
         config, now_s = self._config, self._reactor.seconds()
+        if self._has_leader():
+            self.stop()
+            return
         if not self._is_waiting():
             self._since_s = now_s
             self._end_search()
