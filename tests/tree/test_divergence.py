@@ -6,6 +6,7 @@ from types import SimpleNamespace
 import pytest
 
 from tests.tree.tables import Checkpoint, use_everything
+from tests.tree.work import attributes_of
 from tests.tree.world import SECRET, TreeHarness, world
 from znoded.common.feature_level import Level
 from znoded.jute.errors import ErrorCode
@@ -82,7 +83,12 @@ OTHER_VALUES = {
 
 
 def test_each_attribute_of_a_tree_is_compared_derived_or_local():
-    assert vars(Tree()).keys() == {*OTHER_VALUES, *DERIVED, *LOCAL}
+    assert attributes_of(Tree()) == {*OTHER_VALUES, *DERIVED, *LOCAL}
+
+
+def test_each_attribute_of_a_tree_and_of_its_history_has_a_slot():
+    tree = used()[0].raw
+    assert vars(tree) == vars(tree.history.log) == {}
 
 
 @pytest.mark.parametrize("name", OTHER_VALUES)

@@ -45,10 +45,15 @@ class CountedDict(_Counted, dict):
         return ((key, self[key]) for key in self)
 
 
+def attributes_of(owner):
+    """The names of the attributes of `owner`, in its slots and in its dict."""
+    return {*getattr(owner, "__slots__", ()), *vars(owner)} - {"__dict__", "__weakref__"}
+
+
 def count_tables(owner):
     """Replace each dict and set among the attributes of `owner`, and those in them."""
-    for name, value in vars(owner).items():
-        setattr(owner, name, _counted(value))
+    for name in attributes_of(owner):
+        setattr(owner, name, _counted(getattr(owner, name)))
 
 
 def _counted(value):

@@ -80,6 +80,17 @@ unpack_head = HEAD.unpack_from
 class Tree:
     """The replicated state machine: znodes, sessions, ACLs and quotas. Paths are bytes; the root is b"/"."""
 
+    # Slots, because CPython is slower to read the attributes of a plain object that has over 30.
+    __slots__ = (
+        "__dict__", "__weakref__", "_encoded_sender", "_sender", "acls", "alarms", "author", "base", "cell_secret",
+        "child_lists", "children", "children_bytes", "config_version", "created", "dirty", "dirty_bytes", "events",
+        "history", "indexes", "jumps", "kept", "keyspace_bytes", "keyspace_default_bytes", "keyspace_limit_bytes",
+        "keyspace_refusals", "kinds", "large", "largest_bytes", "level", "level_version", "membership",
+        "memory_limit_bytes", "migration", "moves", "nodes", "options", "overhead_bytes", "pulse", "quota_paths",
+        "quota_refusals", "quotas", "receipts", "refusals", "session_numbers", "sessions", "shared_acls",
+        "shown_config", "tenants", "term", "time_ms", "txn_refusals", "undo", "voter_memory", "zxid",
+    )  # fmt: skip
+
     def __init__(
         self,
         options: TreeOptions = TreeOptions(),

@@ -78,6 +78,16 @@ def nothing_stored(table: bytes, key: bytes, part: slice) -> bytes | None:
 class HistoryLog:
     """Stores all changes after the revision `oldest`, and drops the oldest when they exceed about `limit_bytes`."""
 
+    # Slots, because CPython is slower to read the attributes of a plain object that has over 30.
+    __slots__ = (
+        "__dict__", "_bytes_in_flight", "_deleted_in_flight", "_dropped", "_dropped_in_flight", "_first_kept",
+        "_last_key", "_limit_bytes", "_marks", "_newest", "_newest_acls", "_newest_block", "_newest_bytes",
+        "_newest_stored", "_pinned_bytes", "_retention_ms", "_sealed", "_sealed_in_flight", "_spare_bytes", "_stored",
+        "_tail", "_tail_bytes", "_tail_keys", "_unpacked", "_unsealed", "_unsealed_bytes", "_untaken_bytes",
+        "block_changes", "deletion_summaries", "dropped_time_ms", "keeps_authors", "memory_bytes", "oldest",
+        "packed_bytes", "pulse", "read_stored", "segment_bytes", "size_bytes",
+    )  # fmt: skip
+
     def __init__(
         self,
         limit_bytes: int,
