@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from unittest.mock import patch
+
 import pytest
 
 from tests.jute.factory import i4, multi, string
@@ -29,6 +31,7 @@ from znoded.jute.errors import ErrorCode
 from znoded.jute.fields import Record
 from znoded.jute.ops import CreateFlags, Op, Perm
 from znoded.jute.records import Acl, Create2Reply, CreateReply, CreateRequest, EmptyRecord, StatReply
+from znoded.tree.options import TreeOptions
 
 MARSHALLING = ErrorCode.MARSHALLING_ERROR
 CONTAINER = CreateFlags.CONTAINER
@@ -254,3 +257,15 @@ def test_what_a_session_owns_survives_a_rollback(tree: TreeHarness, client: Clie
     other = tree.session(2)
     assert other.multi_errors(delete(b"/mine"), create(b"/mine", flags=EPHEMERAL), check(b"/x")) == [0, 0, -101]
     assert (client.ephemerals(), other.ephemerals()) == ([b"/mine"], [])
+
+
+def test_the_open_acl_is_validated_once_for_all_creates(tree: TreeHarness, client: Client) -> None:
+    with patch.object(tree.raw, "requested_acl", wraps=tree.raw.requested_acl) as validate:
+        assert not isinstance(client.multi(create(b"/a"), create(b"/b"), create(b"/c")), int)
+    assert (validate.call_count, tree.acl(b"/c")) == (1, OPEN)
+
+
+def test_a_limit_of_no_acl_entries_refuses_the_first_open_acl() -> None:
+    client = TreeHarness(TreeOptions(acl_entries=0)).session()
+    errors = client.multi_errors(check(b"/"), create(b"/a"), create(b"/b"))
+    assert errors == [0, ErrorCode.QUOTA_EXCEEDED, ErrorCode.RUNTIME_INCONSISTENCY]

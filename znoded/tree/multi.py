@@ -5,13 +5,14 @@ Each operation is applied immediately, so that later operations see it. If one i
 
 from __future__ import annotations
 
+import struct
 from typing import TYPE_CHECKING
 
 from znoded.jute.errors import ErrorCode, Refused
 from znoded.jute.multi_header import MULTI_END, MULTI_HEADER
 from znoded.jute.ops import CreateFlags, Op
 from znoded.jute.primitives import encode_int
-from znoded.tree.acl import READ
+from znoded.tree.acl import OPEN_ACL, READ, Acls
 from znoded.tree.create import create_node
 from znoded.tree.delete import delete_node
 from znoded.tree.paths import check_path
@@ -45,6 +46,8 @@ _CREATE, _CREATE_CONTAINER, _CONTAINER_FLAGS = int(Op.CREATE), int(Op.CREATE_CON
 _CREATED, _CREATED_WITH_STAT, _DELETED, _SET, _CHECKED = (
     MULTI_HEADER.pack(op, False, ErrorCode.OK) for op in (Op.CREATE, Op.CREATE2, DELETE, SET_DATA, CHECK)
 )
+#: Encodes the start of a create's result: its header, and the length of the path.
+_pack_created = struct.Struct(f">{MULTI_HEADER.size}si").pack
 
 
 def multi(tree: Tree, session: Session, command: bytes, at: int) -> bytes:
@@ -52,6 +55,7 @@ def multi(tree: Tree, session: Session, command: bytes, at: int) -> bytes:
     operations = multi_ops(command, at)
     results: list[bytes] = []
     is_long = len(operations) > SHORT_MULTI_OPERATIONS
+    open_acl: Acls | None = OPEN_ACL  # None after its first use, since a second validation would give the same result
     tree.pulse()
     try:
         with Undo(tree):
@@ -73,12 +77,15 @@ def multi(tree: Tree, session: Session, command: bytes, at: int) -> bytes:
                         op, ttl_ms = _CREATE_CONTAINER, None
                     elif op == CREATE_TTL and flags < _CONTAINER_FLAGS:
                         op, ttl_ms = _CREATE, None
-                    is_container = op == _CREATE_CONTAINER
-                    path, stat = create_node(tree, session, path, data, acl or (), flags, is_container, ttl_ms)
-                    encoded_path = encode_int(len(path)) + path
-                    results.append(
-                        _CREATED + encoded_path if op == _CREATE else _CREATED_WITH_STAT + encoded_path + stat
-                    )
+                    if acl is OPEN_ACL:
+                        acl, open_acl = open_acl, None
+                    elif acl is None:
+                        acl = ()
+                    path, stat = create_node(tree, session, path, data, acl, flags, op == _CREATE_CONTAINER, ttl_ms)
+                    if op == _CREATE:
+                        results.append(_pack_created(_CREATED, len(path)) + path)
+                    else:
+                        results.append(_pack_created(_CREATED_WITH_STAT, len(path)) + path + stat)
     except Refused as refused:
         results = _all_refused(len(operations), len(results), refused.err)
     results.append(MULTI_END)

@@ -23,7 +23,8 @@ MultiOps: TypeAlias = list[tuple[int, Any]]
 
 DELETE, SET_DATA, CHECK, CREATE_TTL = map(int, (Op.DELETE, Op.SET_DATA, Op.CHECK, Op.CREATE_TTL))
 _CREATES_WITHOUT_TTL = frozenset(map(int, (Op.CREATE, Op.CREATE2, Op.CREATE_CONTAINER)))
-_CONTAINER_FLAGS = int(CreateFlags.CONTAINER)
+_FLAGS_WITHOUT_TTL = frozenset(range(CreateFlags.CONTAINER + 1))
+_WITH_VERSION_ONLY = frozenset((DELETE, CHECK))
 #: The encoded open ACL followed by encoded create flags -> those flags.
 _OPEN_ACL_FLAGS = {OPEN_ACL_RECORD + INT.pack(flags): int(flags) for flags in CreateFlags}
 _OPEN_ACL_AND_FLAGS_BYTES = len(OPEN_ACL_RECORD) + INT.size
@@ -106,9 +107,9 @@ def multi_ops(record: bytes, at: int) -> MultiOps:
         at += _HEADER_BYTES
         if op in _CREATES_WITHOUT_TTL:
             path, _, acl, flags, _, at = fields = create_fields(record, at)
-            if acl is None or not 0 <= flags <= _CONTAINER_FLAGS:
+            if acl is None or flags not in _FLAGS_WITHOUT_TTL:
                 raise JuteError(f"a create with a null ACL or flags {flags} in a multi")
-        elif op in (DELETE, CHECK):
+        elif op in _WITH_VERSION_ONLY:
             path, _, at = fields = path_and_version(record, at)
         elif op == SET_DATA:
             path, size, data_at = path_and_version(record, at)  # the length of the data is where a version would be
