@@ -8,7 +8,7 @@ from itertools import pairwise
 import pytest
 
 from tests.tree.past import MIB, kept, store, value_at
-from tests.tree.tables import Checkpoint
+from tests.tree.tables import Checkpoint, use_everything
 from tests.tree.world import (
     CHANGED,
     CHILDREN,
@@ -42,6 +42,7 @@ from znoded.tree.history.segment import (
     with_checksum,
 )
 from znoded.tree.options import TreeOptions
+from znoded.tree.reconfig import _publish
 from znoded.tree.tree import Tree
 
 
@@ -314,7 +315,7 @@ def test_a_revision_of_many_large_changes_makes_many_blocks() -> None:
     client.close()
     tree.session(0x200)
     for _ in range(2):
-        tree.raw.history.log.add((tree.raw.zxid, 0, ChangeKind.DATA_CHANGED, b"/", b"", b"", None, b"", b"", None))
+        tree.raw.history.log.add((tree.raw.zxid, 0, ChangeKind.DATA_CHANGED, b"/", b"", b"", None, b"", b"", None), 1)
         tree.raw.zxid += 1
     store(tree, checkpoint)
     segments = [decode_segment(value) for value in checkpoint.tables[b"history_segments"].values()]
@@ -433,6 +434,15 @@ def test_memory_is_bounded_although_more_may_be_kept() -> None:
         client.set(b"/a", b"x" * MIB)
     assert tree.raw.history.oldest > 0
     assert tree.raw.history.log.size_bytes <= 64 * MIB
+
+
+def test_each_kind_of_write_counts_the_size_of_its_change_towards_a_block(tree: TreeHarness) -> None:
+    use_everything(tree).set_acl(b"/q", world(Perm.READ))
+    _publish(tree.raw, START_MS, b"membership", b"text")
+    log = tree.raw.history.log
+    (block,) = log.blocks_after(0)
+    sizes = [len(path + block.before(index) + block.after(index)) for index, path in enumerate(block.paths)]
+    assert (set(block.kinds), log._newest_bytes) == (set(ChangeKind), sum(sizes))
 
 
 def test_a_block_of_creations_touches_the_parents_that_it_did_not_create() -> None:

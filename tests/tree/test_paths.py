@@ -70,6 +70,12 @@ def test_a_name_is_valid_as_the_path_below_the_root_is(name: str) -> None:
     assert check_name(name.encode()) == check_path(b"/" + name.encode())
 
 
+def test_of_all_single_bytes_a_name_may_hold_only_printable_ascii() -> None:
+    for pattern in b"%c", b"a%c", b"%c.", b"..%c":
+        valid = {byte for byte in range(256) if check_name(pattern % byte)}
+        assert valid | {ord(".")} == set(range(32, 127)) - {ord("/")}
+
+
 def test_no_name_holds_a_slash() -> None:
     assert not check_name(b"a/b")
 

@@ -9,18 +9,25 @@ from znoded.common.lock_queue import sequence_of
 from znoded.jute.errors import ErrorCode, Refused
 from znoded.jute.ops import CreateFlags, EventType
 from znoded.jute.primitives import INT, JuteError
-from znoded.jute.stat import STAT
 from znoded.tree import keyspace, memory, quota, settings
 from znoded.tree.acl import CREATE, OPEN_ACL, Acls
 from znoded.tree.history.block import PARENT_END
 from znoded.tree.inheritance import inherited_acl, requested_use
 from znoded.tree.large_znodes import LARGE_BYTES
-from znoded.tree.paths import NUL, check_name, is_plain_name, numbered
+from znoded.tree.paths import NUL, check_name, numbered
 from znoded.tree.pulse import paced
 from znoded.tree.request_fields import create_fields, create_ttl_fields
 from znoded.tree.tenants import writes as tenant_writes
 from znoded.tree.tenants.state import AFTER_ROOT, ROOT
-from znoded.tree.znode import BEFORE_CHILD_FIELDS, CHILD_FIELDS, EMPTY_NODE_BYTES, INT32_MAX, NO_OWNER, next_count
+from znoded.tree.znode import (
+    BEFORE_CHILD_FIELDS,
+    CHILD_FIELDS,
+    EMPTY_NODE_BYTES,
+    INT32_MAX,
+    NEW_STAT,
+    NO_OWNER,
+    next_count,
+)
 
 if TYPE_CHECKING:
     from znoded.tree.sessions import Session
@@ -42,7 +49,7 @@ _SEQUENTIAL = frozenset(
 _WITH_TTL = frozenset((int(CreateFlags.PERSISTENT_WITH_TTL), _TTL_SEQUENTIAL))
 _NODE_CREATED, _CHILDREN_CHANGED = int(EventType.NODE_CREATED), int(EventType.NODE_CHILDREN_CHANGED)
 _MAX_OVERHEAD_BYTES = memory.ZNODE_BYTES + memory.PARENT_BYTES
-_pack_int, _pack_stat = INT.pack, STAT.pack
+_pack_int, _pack_stat = INT.pack, NEW_STAT.pack
 _unpack_child_fields, _pack_child_fields = CHILD_FIELDS.unpack, CHILD_FIELDS.pack
 
 
@@ -113,7 +120,7 @@ def create_node(
     if path in nodes:
         raise Refused(ErrorCode.NODE_EXISTS)
     has_double_slash = len(above) == 1  # a path like //a, whose parent would also be /
-    if has_double_slash or not (is_plain_name(name) or check_name(name)):
+    if has_double_slash or not check_name(name):
         raise Refused(ErrorCode.BAD_ARGUMENTS)
     has_large_parent = len(parent_node) > LARGE_BYTES
     parent_end = tree.large.end_of(parent) if has_large_parent else parent_node[PARENT_END]
@@ -148,17 +155,17 @@ def create_node(
             tenant_writes.check(tree, path, data[4:], 1, data_bytes, not flags and not is_container)
 
     zxid, time_ms, dirty = tree.zxid, tree.time_ms, tree.dirty
-    if undo := tree.undo:
+    if (undo := tree.undo) is not None:
         undo.nodes.setdefault(path, None)
         undo.created.setdefault(parent, old_created)
-    stat = _pack_stat(zxid, zxid, time_ms, time_ms, 0, 0, 0, owner, data_bytes, 0, zxid)
+    stat = _pack_stat(zxid, zxid, time_ms, time_ms, owner, data_bytes, zxid)
     nodes[path] = dirty.nodes[path] = node = data + stat
     cversion = cversion + 1 if cversion != INT32_MAX else next_count(cversion)
     new_end = _pack_child_fields(cversion, aversion, NO_OWNER, parent_bytes, siblings + 1, zxid)
     if has_large_parent:
         tree.large.set_end(parent, new_end)
     else:
-        if undo:
+        if undo is not None:
             undo.nodes.setdefault(parent, parent_node)
         nodes[parent] = dirty.nodes[parent] = parent_node[BEFORE_CHILD_FIELDS] + new_end
     if added_bytes > tree.largest_bytes:
@@ -173,7 +180,8 @@ def create_node(
         tree.replace_acl(path, acl)
     if is_container or ttl_ms is not None:
         tree.replace_kind(path, CONTAINER if ttl_ms is None else ttl_ms)
-    tree.history.log.add((zxid, time_ms, _NODE_CREATED, path, b"", node, acl, parent_end, tree.author, None))
+    record = zxid, time_ms, _NODE_CREATED, path, b"", node, acl, parent_end, tree.author, None
+    tree.history.log.add(record, added_bytes)
     tree.events.append((_NODE_CREATED, path, acl))
     tree.events.append((_CHILDREN_CHANGED, parent, parent_acl))
     if tree.quotas:

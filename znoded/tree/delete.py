@@ -8,7 +8,7 @@ from znoded.jute.errors import ErrorCode, Refused
 from znoded.jute.ops import EventType
 from znoded.jute.primitives import JuteError
 from znoded.tree import quota, settings
-from znoded.tree.acl import DELETE
+from znoded.tree.acl import DELETE, Acls
 from znoded.tree.history.block import PARENT_END
 from znoded.tree.large_znodes import LARGE_BYTES
 from znoded.tree.paths import NUL, parent_of
@@ -16,10 +16,11 @@ from znoded.tree.request_fields import path_and_version
 from znoded.tree.tenants.state import AFTER_ROOT
 from znoded.tree.znode import (
     BEFORE_CHILD_FIELDS,
-    CHILD_FIELDS,
+    CHILD_COUNTS,
     INT32_MAX,
     NO_OWNER,
     NO_OWNER_BYTES,
+    OLD_CHILD_COUNTS,
     OWNER_SLICE,
     data_bytes_of,
     next_count,
@@ -35,7 +36,7 @@ if TYPE_CHECKING:
 RESERVED = frozenset((b"/", b"/zookeeper", b"/zookeeper/quota", b"/zookeeper/config"))
 
 _NODE_DELETED, _CHILDREN_CHANGED = int(EventType.NODE_DELETED), int(EventType.NODE_CHILDREN_CHANGED)
-_unpack_child_fields, _pack_child_fields = CHILD_FIELDS.unpack, CHILD_FIELDS.pack
+_unpack_counts, _pack_counts = OLD_CHILD_COUNTS.unpack, CHILD_COUNTS.pack
 
 
 def delete(tree: Tree, session: Session, command: bytes, at: int) -> bytes:
@@ -59,7 +60,8 @@ def delete_node(tree: Tree, path: bytes, version: int) -> None:
     parent_node = tree.nodes.get(parent)
     if parent_node is None:
         raise Refused(ErrorCode.NO_NODE)
-    if parent in tree.acls:
+    parent_acl = tree.acls.get(parent)
+    if parent_acl is not None:
         tree.require(DELETE, parent)
     node = tree.nodes.get(path)
     if node is None:
@@ -70,36 +72,37 @@ def delete_node(tree: Tree, path: bytes, version: int) -> None:
         raise Refused(ErrorCode.BAD_VERSION)
     if path in tree.children:
         raise Refused(ErrorCode.NOT_EMPTY)
-    _remove(tree, path, node, parent, parent_node)
+    _remove(tree, path, node, parent, parent_node, parent_acl)
 
 
 def remove_node(tree: Tree, path: bytes) -> None:
     """Remove a childless znode without any checks, as when its session ends or its TTL expires."""
     parent = parent_of(path)
-    _remove(tree, path, tree.nodes[path], parent, tree.nodes[parent])
+    _remove(tree, path, tree.nodes[path], parent, tree.nodes[parent], tree.acls.get(parent))
 
 
-def _remove(tree: Tree, path: bytes, node: bytes, parent: bytes, parent_node: bytes) -> None:
+def _remove(tree: Tree, path: bytes, node: bytes, parent: bytes, parent_node: bytes, parent_acl: Acls | None) -> None:
     zxid, nodes, dirty = tree.zxid, tree.nodes, tree.dirty
     if len(node) > LARGE_BYTES:
         node = tree.large.current(path)
     del nodes[path]
     acl = tree.acls.get(path)
-    if undo := tree.undo:
+    if (undo := tree.undo) is not None:
         undo.nodes.setdefault(path, node)
-    tree.keyspace_bytes -= len(path) + len(node)
+    size_bytes = len(path) + len(node)
+    tree.keyspace_bytes -= size_bytes
     dirty.nodes[path] = None
     if tree.indexes.credit:
         tree.indexes.update(path, -1, -data_bytes_of(node))
     has_large_parent = len(parent_node) > LARGE_BYTES
     parent_end = tree.large.end_of(parent) if has_large_parent else parent_node[PARENT_END]
-    cversion, aversion, parent_owner, parent_bytes, siblings, _ = _unpack_child_fields(parent_end)
+    cversion, middle, siblings = _unpack_counts(parent_end)
     cversion = cversion + 1 if cversion != INT32_MAX else next_count(cversion)
-    new_end = _pack_child_fields(cversion, aversion, parent_owner, parent_bytes, siblings - 1, zxid)
+    new_end = _pack_counts(cversion, middle, siblings - 1, zxid)
     if has_large_parent:
         tree.large.set_end(parent, new_end)
     else:
-        if undo:
+        if undo is not None:
             undo.nodes.setdefault(parent, parent_node)
         nodes[parent] = dirty.nodes[parent] = parent_node[BEFORE_CHILD_FIELDS] + new_end
     tree.unlink(path, parent, NO_OWNER if node[OWNER_SLICE] == NO_OWNER_BYTES else owner_of(node))
@@ -109,9 +112,10 @@ def _remove(tree: Tree, path: bytes, node: bytes, parent: bytes, parent_node: by
         tree.replace_created(path, None)
     if (kind := tree.kinds.get(path)) is not None:
         tree.replace_kind(path, None)
-    tree.history.log.add((zxid, tree.time_ms, _NODE_DELETED, path, node, b"", acl, parent_end, tree.author, kind))
+    record = zxid, tree.time_ms, _NODE_DELETED, path, node, b"", acl, parent_end, tree.author, kind
+    tree.history.log.add(record, size_bytes)
     tree.events.append((_NODE_DELETED, path, acl))
-    tree.events.append((_CHILDREN_CHANGED, parent, tree.acls.get(parent)))
+    tree.events.append((_CHILDREN_CHANGED, parent, parent_acl))
     if quota.ROOT_SLASH <= path < quota.AFTER_ROOT:
         quota.limits_changed(tree, path)
     if tree.quotas:

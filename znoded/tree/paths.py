@@ -13,8 +13,9 @@ _PLAIN = re.compile(rb"[ -~]+")
 #: ZooKeeper forbids control characters, surrogates, private use and U+FFF0 to U+FFFF. It checks UTF-16 units, so
 #: every character above U+FFFF is forbidden too. Compiled on first use, which saves each command over 1 ms.
 _FORBIDDEN = "[\0-\x1f\x7f-\x9f\ud800-\uf8ff\ufff0-\U0010ffff]"
-#: Matches the valid names of the common kind: printable ASCII that does not start with a dot.
-is_plain_name = re.compile(rb"[ -\-0-~][ -.0-~]*").fullmatch
+#: Translates printable ASCII to "a", a dot to itself, and a slash or any other byte to "A". So `islower` then finds the
+#: valid names of the common kind, which is faster than a regular expression.
+_PLAIN_TO_LOWER = re.sub(rb"[^a.]", b"A", re.sub(rb"[ -\-0-~]", b"a", bytes(range(256))))
 _EMPTY_OR_DOTS = re.compile(rb"/\.{0,2}(?:/|\Z)")
 
 
@@ -27,6 +28,8 @@ def check_path(path: bytes) -> bool:
 
 def check_name(name: bytes) -> bool:
     """Return whether `name` is a valid path component."""
+    if name.translate(_PLAIN_TO_LOWER).islower():
+        return True
     return name not in (b"", b".", b"..") and _SLASH not in name and _has_valid_characters(name)
 
 

@@ -139,7 +139,8 @@ def _set_config(tree: Tree, time_ms: int, text: bytes) -> bytes:
     node = with_version(with_data(before, data, tree.zxid, time_ms), _NO_VERSION)
     tree.replace(CONFIG, node)
     acl = tree.acls.get(CONFIG)
-    tree.history.log.add((tree.zxid, time_ms, _DATA_CHANGED, CONFIG, before, node, acl, b"", tree.author, None))
+    record = tree.zxid, time_ms, _DATA_CHANGED, CONFIG, before, node, acl, b"", tree.author, None
+    tree.history.log.add(record, len(CONFIG) + len(before) + len(node))
     tree.events.append((_DATA_CHANGED, CONFIG, acl))
     if tree.quotas:
         quota.count(tree, CONFIG, 0, data_bytes_of(node) - data_bytes_of(before))

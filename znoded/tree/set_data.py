@@ -85,7 +85,8 @@ def set_data(tree: Tree, session: Session, command: bytes, at: int) -> bytes:
     version = version + 1 if 0 <= version < INT32_MAX else next_version(version)
     stat = _pack_stat(czxid, zxid, ctime, time_ms, version, middle, data_bytes, tail)
     tree.nodes[path] = tree.dirty.nodes[path] = node = data + stat
-    tree.history.log.add((zxid, time_ms, DATA_CHANGED, path, before, node, acl, b"", tree.author, tree.kinds.get(path)))
+    record = zxid, time_ms, DATA_CHANGED, path, before, node, acl, b"", tree.author, tree.kinds.get(path)
+    tree.history.log.add(record, len(path) + len(before) + len(node))
     tree.events.append((DATA_CHANGED, path, acl))
     if added_bytes:
         tree.keyspace_bytes += added_bytes

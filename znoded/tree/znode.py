@@ -17,12 +17,18 @@ NO_OWNER = 0
 INT32_MAX = (1 << 31) - 1
 _INT32_MIN = -(1 << 31)
 
+#: A new znode's Stat: czxid, mzxid, ctime, mtime, ephemeralOwner, dataLength, pzxid. The other fields are 0.
+NEW_STAT = struct.Struct(">qqqq12xqi4xq")
 #: czxid, mzxid, ctime, mtime, version, then cversion to ephemeralOwner, dataLength, then numChildren and pzxid.
 DATA_FIELDS = struct.Struct(">8sq8sqi16si12s")
 #: The parts of DATA_FIELDS that a setData preserves, plus the version.
 KEPT_WITH_DATA = struct.Struct(">8s8x8s8xi16s4x12s")
 #: The end of a znode: cversion, aversion, ephemeralOwner, dataLength, numChildren, pzxid.
 CHILD_FIELDS = struct.Struct(">iiqiiq")
+#: The same bytes as: cversion, then aversion to dataLength, numChildren, pzxid.
+CHILD_COUNTS = struct.Struct(">i16siq")
+#: The parts of CHILD_COUNTS that the deletion of a child reads.
+OLD_CHILD_COUNTS = struct.Struct(">i16si8x")
 BEFORE_CHILD_FIELDS = slice(-CHILD_FIELDS.size)
 # mzxid, then ctime to numChildren, pzxid
 _LAST_ZXIDS = struct.Struct(">q44xq")
@@ -35,7 +41,7 @@ _MTIME_AT, _MZXID_AT, _PZXID_AT, _DATA_LENGTH_AT, _NUM_CHILDREN_AT = 44, 60, 8, 
 
 def new_stat(zxid: int, time_ms: int, owner: int, data_bytes: int) -> bytes:
     """Encode the Stat of a new znode. `owner` is a session id or NO_OWNER."""
-    return STAT.pack(zxid, zxid, time_ms, time_ms, 0, 0, 0, owner, data_bytes, 0, zxid)
+    return NEW_STAT.pack(zxid, zxid, time_ms, time_ms, owner, data_bytes, zxid)
 
 
 def stat_of(node: bytes) -> bytes:

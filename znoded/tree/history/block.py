@@ -140,7 +140,7 @@ class Block:
         authors = _pack_authors(self._authors, self._lifetimes) if with_authors else b""
         is_short = len(paths) <= count * _COPIED_BYTES
         path_list = [paths] if is_short else [piece for path in self.paths for piece in (SEPARATOR, path)][1:]
-        return [head, *columns, self.kinds, numbers, *path_list, *acl_list, parent_ends, *nodes, authors]
+        return [head, *columns, self.kinds, numbers, *path_list, *acl_list, parent_ends, *filter(None, nodes), authors]
 
     def _kept_afters(self, changes_quotas: bool) -> tuple[bytes, ...]:
         """Return the new znode value to store for each change, or empty bytes where it need not be stored.

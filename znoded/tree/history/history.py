@@ -166,7 +166,8 @@ class History:
         """
         tree = self._tree
         lifetime = tree.kinds.get(path) if before else None
-        self.log.add((tree.zxid, tree.time_ms, kind, path, before, after, acl, end, tree.author, lifetime))
+        record = tree.zxid, tree.time_ms, kind, path, before, after, acl, end, tree.author, lifetime
+        self.log.add(record, len(path) + len(before) + len(after))
 
     def acl_changed(self, revision: int) -> None:
         """Note that some znode's ACL changed at `revision`. Reads of the past need this: no Stat zxid shows it."""

@@ -159,13 +159,13 @@ class HistoryLog:
 
     # ---- recording
 
-    def add(self, record: Record) -> None:
-        """Append a change. Revisions must not decrease."""
+    def add(self, record: Record, size_bytes: int) -> None:
+        """Append a change, whose path and znodes have `size_bytes` together. Revisions must not decrease."""
         newest = self._newest
         if (self._newest_bytes >= BLOCK_BYTES or len(newest) >= self.block_changes) and newest[-1][0] != record[0]:
             self._close_newest()  # only between revisions, so that a revision's unpacked changes stay together
         newest.append(record)
-        self._newest_bytes += len(record[3]) + len(record[4]) + len(record[5])
+        self._newest_bytes += size_bytes
         if (acl := record[6]) and id(acl) not in self._newest_acls:
             self._newest_acls[id(acl)] = acl_bytes(acl)
             self._newest_bytes += _counted_bytes(acl)
