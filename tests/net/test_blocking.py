@@ -16,7 +16,7 @@ from tests.support.blocking_threads import blocking_threads
 from tests.support.waiting import wait_until
 from znoded.common import input_files
 from znoded.net import blocking
-from znoded.net.blocking import POLL_S, BlockingCall, wait_at_start
+from znoded.net.blocking import POLL_S, BlockingCall, Lookout, wait_at_start
 
 
 class Counter:
@@ -146,3 +146,24 @@ def test_every_lookup_ends_and_the_next_one_works(reactor, monkeypatch, error):
     resolver._getaddrinfo = lambda *_: [(socket.AF_INET, socket.SOCK_STREAM, 0, "", ("127.0.0.1", 1))]
     assert look_up()
     resolver._getThreadPool().stop()
+
+
+def test_a_lookout_wakes_the_reactor_only_for_a_failed_check_and_refuses_one_while_another_hangs(reactor):
+    lookout, answers = Lookout(on_failed := Mock()), threading.Event()
+    try:
+        assert lookout.start(answers.wait)
+        assert not lookout.start(lambda: False)
+        answers.set()
+        wait_until(lambda: lookout.start(lambda: False))
+        assert reactor.from_threads.get(timeout=60) is on_failed
+        assert reactor.from_threads.empty()
+        assert len(blocking._threads.calls.threads) == 1
+    finally:
+        answers.set()
+        lookout.stop()
+
+
+def test_a_lookout_refuses_a_check_while_no_thread_can_be_started(reactor, monkeypatch):
+    monkeypatch.setattr(blocking._threads.calls, "callInThread", Mock(side_effect=RuntimeError))
+    lookout = Lookout(Mock())
+    assert not any(lookout.start(lambda: True) for _ in range(2))

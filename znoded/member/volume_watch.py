@@ -2,15 +2,18 @@
 
 from __future__ import annotations
 
+import os
+from contextlib import suppress
 from enum import Enum, auto
 from typing import Any
 
-from twisted.internet.defer import CancelledError
+from twisted.internet.defer import CancelledError, Deferred
 from twisted.logger import Logger
 from twisted.python.failure import Failure
 
 from znoded.access.operator import OperatorAccess
-from znoded.net.blocking import BlockingCall
+from znoded.member.file_stamps import FileStamps
+from znoded.net.blocking import BlockingCall, Lookout
 from znoded.net.reactor.interface import Reactor
 from znoded.net.reactor.periodic import Periodic
 from znoded.status.health_warnings import way_out_of_lost_files
@@ -22,6 +25,9 @@ from znoded.zab_raft.storage.held_files import HeldFiles, Loss
 log = Logger()
 
 CHECK_S = 0.25
+#: Every so many checks read the files even if their status is unchanged, since a status may be cached or coarse.
+#: Only a read vouches for the files in the health report, so reads must be less than its `WINDOW_S` apart.
+CHECKS_PER_READ = 6
 #: How long a loss must stay the same before a member restarts. By then a removal or a copy has ended, and no member
 #: that lost its files at the same time is still reported to have them. A leader waits at most twice as long.
 SETTLE_S = 5.0
@@ -70,6 +76,10 @@ class VolumeWatch:
         self._loss: Loss | None = None
         self._since_s = 0.0
         self._has_handed_over = False
+        self._checked_index = self._checks_since_read = 0
+        #: The files' status just before they were last read and found intact; None if the next check must read them.
+        self._intact: FileStamps | None = None
+        self._lookout = Lookout(self._read_files)
         self._loss_check = BlockingCall("the data directory", self._find_loss)
         self._change_check = BlockingCall("the data directory", DataDirectory.has_other_files)
         self._timer = Periodic(reactor, self._check)
@@ -79,12 +89,13 @@ class VolumeWatch:
 
     def stop(self) -> None:
         self._timer.stop()
+        self._lookout.stop()
         self._access.withdraw_token()
 
     def _check(self) -> Any:
         replica = self._replica
         if replica.has_joined:
-            return self._loss_check.deferred().addCallbacks(self._checked, _ignore_unknown)
+            return self._check_files()
         if not replica.waits_for_peers:
             return None
         directory = replica.directory
@@ -95,11 +106,34 @@ class VolumeWatch:
         if has_other_files and self._timer.running and had_old_files == directory.has_old_files:
             self._replica.fail(FilesChanged(f"other files have appeared in {directory.path}; starting again on them"))
 
-    def _find_loss(self) -> Loss | None:
+    def _check_files(self) -> Deferred[None] | None:
+        """Look for a loss. While the log is idle, files whose status has not changed are read only now and then."""
+        before, self._checked_index = self._checked_index, self._replica.last_index
+        is_idle, intact = before == self._checked_index, self._intact
+        self._checks_since_read += 1
+        if is_idle and intact and self._checks_since_read < CHECKS_PER_READ and self._lookout.start(intact.are_current):
+            return None
+        return self._read_files(is_idle)
+
+    def _read_files(self, is_idle: bool = False) -> Deferred[None]:
+        self._intact, self._checks_since_read = None, 0
+        return self._loss_check.deferred(is_idle).addCallbacks(self._checked, _ignore_unknown)
+
+    def _find_loss(self, is_idle: bool) -> Loss | None:
+        stamps = self._take_stamps() if is_idle else None
         loss = self._files.find_loss()
         if loss is None:
             self._access.remember_token()
+        self._intact = None if loss else stamps
         return loss
+
+    def _take_stamps(self) -> FileStamps | None:
+        directory = self._replica.directory
+        with suppress(OSError):
+            return FileStamps(
+                {directory.path, directory.state_path, directory.log_path, os.path.dirname(directory.log_path)}
+            )
+        return None
 
     def _checked(self, loss: Loss | None) -> None:
         replica, now_s = self._replica, self._reactor.seconds()

@@ -13,6 +13,7 @@ import time
 from collections.abc import Callable
 from concurrent.futures import Future, wait
 from functools import lru_cache, partial
+from queue import SimpleQueue
 from typing import Any, Generic, TypeVar, cast
 from weakref import WeakKeyDictionary
 
@@ -141,11 +142,55 @@ class BlockingCall(Generic[T]):
         return TimeoutError(errno.ETIMEDOUT, f"timed out waiting for {self._subject}")
 
 
+class Lookout:
+    """Runs frequent checks that nearly always pass in one thread, and wakes the reactor only for one that fails.
+
+    That costs far less than a `BlockingCall`. A check that hangs is not logged, and a check must not raise.
+    """
+
+    def __init__(self, on_failed: Callable[[], object]) -> None:
+        self._on_failed = on_failed
+        #: The thread's input, which ends with None. There is no queue while there is no thread.
+        self._checks: SimpleQueue[Callable[[], bool] | None] | None = None
+        self._is_running = False
+
+    def start(self, check: Callable[[], bool]) -> bool:
+        """Start a check. Return False if that is impossible: the last one still runs, or no thread can be started."""
+        if _threads is None:
+            if not check():
+                self._on_failed()
+            return True
+        if self._is_running:
+            return False
+        if self._checks is None:
+            self._checks = SimpleQueue()
+            try:
+                _threads.calls.callInThread(self._run, self._checks, _threads.reactor)
+            except RuntimeError:
+                self.stop()
+                return False
+        self._is_running = True
+        self._checks.put(check)
+        return True
+
+    def stop(self) -> None:
+        """Release the thread."""
+        if self._checks is not None:
+            self._checks.put(None)
+            self._checks = None
+
+    def _run(self, checks: SimpleQueue[Callable[[], bool] | None], reactor: Reactor) -> None:
+        while check := checks.get():
+            if not check():
+                reactor.callFromThread(self._on_failed)
+            self._is_running = False
+
+
 class _Threads:
     """The thread pool of a server process, and the timer that polls calls and reports those that hang."""
 
     def __init__(self, reactor: Reactor) -> None:
-        self._reactor = reactor
+        self.reactor = reactor
         self.calls = _DaemonPool("blocking calls")
         self._started: set[BlockingCall[Any]] = set()
         #: The Deferreds of running calls, and when each was made.
@@ -158,7 +203,7 @@ class _Threads:
 
     @property
     def has_stop_signal(self) -> bool:
-        return cast(Any, self._reactor)._exitSignal is not None
+        return cast(Any, self.reactor)._exitSignal is not None
 
     def submit(self, call: BlockingCall[Any], run: Callable[[], None]) -> bool:
         """Hand a run to the pool. Return False if the caller is not the reactor, or if no thread can be started."""
@@ -186,7 +231,7 @@ class _Threads:
 
         result: Deferred[T] = Deferred()
         self._awaited[result] = time.monotonic()
-        run.add_done_callback(lambda _run: self._reactor.callFromThread(finish))
+        run.add_done_callback(lambda _run: self.reactor.callFromThread(finish))
         return result
 
     def _tick(self) -> None:
