@@ -35,3 +35,18 @@ def test_the_time_before_a_start_counts_and_a_later_step_of_the_clock_does_not(
     monkeypatch.setattr(housekeeping, "wall_ms", lambda: wall_ms() + down_ms + step_ms)
     server.clock.advance(0.2)
     assert server.member.tree.history.oldest == (server.member.tree.zxid if expires else 0)
+
+
+def test_a_quiet_trees_history_is_checked_once_a_second_and_a_changing_one_at_each_tick(monkeypatch):
+    server, checks = ServerHarness(), []
+    client = server.client()
+    server.clock.pump([housekeeping.DELAYS_CHECK_S] * 5)
+    monkeypatch.setattr(type(server.member.tree.history), "expire", lambda *_: checks.append(server.clock.seconds()))
+    server.clock.pump([housekeeping.DELAYS_CHECK_S] * 10)
+    assert len(set(checks)) == 2
+    checks.clear()
+    for xid in range(1, 6):
+        client.send(create(xid, b"/%d" % xid))
+        server.replica.commit()
+        server.clock.advance(housekeeping.DELAYS_CHECK_S)
+    assert len(set(checks)) == 5

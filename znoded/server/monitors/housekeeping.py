@@ -26,10 +26,9 @@ SWEEPS_PER_ROUND = 10_000
 SWEEP_STEP_NODES = 1_000
 SWEEP_PAUSE_S = 0.002
 CHECK_INTERVAL_S = 1.0
-#: The interval between checks for ended lock-delays. It is short, because clients are waiting for those locks.
+#: The interval between checks for ended lock-delays, and between samples of the applied zxid. It is short, because
+#: clients are waiting for those locks, and a TTL znode may outlive its TTL by this much.
 DELAYS_CHECK_S = 0.2
-#: The interval between samples of the applied zxid. A TTL znode may outlive its TTL by this much.
-AGES_SAMPLE_S = 0.2
 
 
 class Housekeeping:
@@ -53,12 +52,12 @@ class Housekeeping:
         self._delays = Delays()
         self.tree_monitor = TreeMonitor(state.tree, lambda: state.monotonic_ms())
         self._ages: Ages
+        self._sampled_zxid = 0
         self._next_sweep_step: IDelayedCall | None = None
         self._wall_offset_ms = 0  # the wall clock minus the monotonic clock, at startup
         tree = state.config.tree
         self._timers = (
-            (Periodic(reactor, self._end_delays), DELAYS_CHECK_S),
-            (Periodic(reactor, self._sample_ages), AGES_SAMPLE_S),
+            (Periodic(reactor, self._tick), DELAYS_CHECK_S),
             (Periodic(reactor, self._sweep), tree.sweep_interval_ms / 1000),
             (Periodic(reactor, self._run_checks), CHECK_INTERVAL_S),
         )
@@ -79,29 +78,36 @@ class Housekeeping:
             self._next_sweep_step.cancel()
             self._next_sweep_step = None
 
+    def _tick(self) -> None:
+        """End lock-delays, note the time of new changes, and record which clients have all their events."""
+        self._end_delays()
+        if self._state.tree.zxid != self._sampled_zxid:
+            self._sample_ages()
+        self._receipts.renew()
+
     def _end_delays(self) -> None:
         """At the leader, delete the lock znodes that were kept for a delay after their holder's session expired.
 
         Followers time these delays too, in case they become leader.
         """
         over = self._delays.expired(self._state.tree, self._state.monotonic_ms(), SWEEPS_PER_ROUND)
-        if self._availability.ends_sessions:
+        if over and self._availability.ends_sessions:
             self._propose_sweeps(over)
 
     def _sample_ages(self) -> None:
-        """Note when the current zxid was reached, drop old history, and record which clients have all their events.
+        """Note when the current zxid was reached, and drop old history.
 
         Every member notes this on its monotonic clock, so that a new leader can age TTL znodes without a wall clock.
         """
         state = self._state
         ages = self._ages
         now_ms = state.monotonic_ms()
+        self._sampled_zxid = state.tree.zxid
         ages.sample(state.tree.zxid, now_ms)
         aged = ages.newest_older_than(state.config.history.retention_ms, now_ms)
         state.tree.history.expire(max(wall_ms(), state.tree.time_ms), aged)
         # Otherwise a server that restarts more often than the retention would never drop a change for its age.
         state.tree.history.expire(self._cautious_wall_ms(now_ms) - ages.skew_ms, ages.recovered_zxid)
-        self._receipts.renew()
 
     def _cautious_wall_ms(self, now_ms: int) -> int:
         """Return the wall clock's time, less whatever it was set forward since startup. `now_ms` is monotonic."""
@@ -145,6 +151,7 @@ class Housekeeping:
         for connection, login in state.admission.revoked_logins():
             self._limiter.cut_off(connection, f"its login with {login} is no longer valid")
         self._check_tree()
+        self._sample_ages()  # the history of a quiet tree expires too
         for connection in state.admission.overstayed(state.monotonic_ms()):
             if connection.has_ended:
                 connection.abort()  # it is closing, but the client does not read the remaining output
