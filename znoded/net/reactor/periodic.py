@@ -33,14 +33,19 @@ class Periodic:
         self._clock = clock
         self._call = call
         self._fixed_delay = fixed_delay
-        self._due_us = 0
+        self._ticks: _Ticks
+        self._due_us = self._interval_us = self._step_us = self._shortest_us = 0
         self._is_waiting = False
 
     def start(self, interval_s: float, now: bool = True) -> None:
         """Start or restart the job with this interval. If `now`, the first run is immediate."""
         self.stop()
         self.running, self.interval_s = True, interval_s
-        self._due_us = _ticks_of(self._clock).now_us()
+        self._interval_us = interval_us = round(interval_s * US)
+        self._step_us = interval_us if interval_us <= US else gcd(interval_us, US)  # long intervals align to seconds
+        self._shortest_us = round(interval_us * SHORTEST_PAUSE)
+        self._ticks = _ticks_of(self._clock)
+        self._due_us = self._ticks.now_us()
         if now:
             self._run()
         else:
@@ -50,25 +55,24 @@ class Periodic:
         """Cancel future runs. Do nothing if the job is not running."""
         if self.running:
             self.running = False
-            _ticks_of(self._clock).remove(self._due_us, self._run)
+            self._ticks.remove(self._due_us, self._run)
 
     @property
     def due_s(self) -> float:
         """The time of the next run."""
-        return _ticks_of(self._clock).origin_s + self._due_us / US
+        return self._ticks.origin_s + self._due_us / US
 
     def _schedule(self) -> None:
-        ticks, interval_us = _ticks_of(self._clock), round(self.interval_s * US)
+        ticks, interval_us, step_us = self._ticks, self._interval_us, self._step_us
         now_us = max(ticks.now_us(), self._due_us)
         since_us = now_us if self._fixed_delay else now_us - (now_us - self._due_us) % interval_us
-        step_us = interval_us if interval_us <= US else gcd(interval_us, US)  # long intervals align to seconds
         in_step_us = (since_us + interval_us) // step_us * step_us
-        self._due_us = max(in_step_us, since_us + round(interval_us * SHORTEST_PAUSE), now_us + 1)
+        self._due_us = max(in_step_us, since_us + self._shortest_us, now_us + 1)
         ticks.add(self._due_us, self._run)
 
     def _run(self) -> None:
         self._schedule()
-        if not self._is_waiting and isinstance(result := self._call(), Deferred):
+        if not self._is_waiting and (result := self._call()) is not None and isinstance(result, Deferred):
             self._is_waiting = True
             result.addBoth(self._finished)
 
