@@ -26,6 +26,26 @@ def test_idle_clients_stay_while_reports_are_confirmed_and_no_connection_is_look
     assert not any(client.is_closed for client in clients)
 
 
+def test_a_confirmed_report_does_not_set_a_new_timer(server):
+    client, timers = server.client(10_000), set()
+    for _ in range(20):
+        server.wait(500, client)
+        timers.add(server.member.leases._timer)
+    assert len(timers) <= 3
+
+
+def test_a_shorter_lease_lapses_before_the_timer_that_was_set_for_a_longer_one(server):
+    long = server.client(40_000)
+    server.wait(1_000, long)
+    short = server.client(4_000)
+    server.wait(1_100, long, short)
+    server.stop_confirming()
+    server.wait(2_000 - 2 * SLACK_MS, long, short)
+    assert not short.is_closed
+    server.wait(3 * SLACK_MS)
+    assert (short.is_closed, long.is_closed) == (True, False)
+
+
 @pytest.mark.parametrize("reads", ["linearizable", "serializable"])
 @pytest.mark.parametrize("leads", [False, True])
 def test_each_client_is_disconnected_at_half_of_its_timeout_although_the_leader_seems_reachable(

@@ -137,6 +137,7 @@ class Leases:
         self._silence = SilenceTimer(reactor, clock_ms, backend)
         self._log = RateLimitedLog.about(log, reactor, "lapsed leases", LOG_LINES_PER_MINUTE)
         self._timer: IDelayedCall | None = None
+        self._timer_due_ms = 0
         #: When the newest confirmed report was sent.
         self.confirmed_ms = 0
         #: How many connections were closed because their lease had lapsed.
@@ -326,11 +327,16 @@ class Leases:
             )
 
     def _enforce_and_rearm(self) -> None:
-        """Disconnect the clients whose sessions the leader has not confirmed in time, and schedule the next check."""
+        """Disconnect the clients whose sessions the leader has not confirmed in time, and schedule the next check.
+
+        A timer that fires too early is kept, since a cancelled one would wake the process all the same.
+        """
         self.enforce()
+        due_ms = self._due_ms
         if self._timer is not None and self._timer.active():
+            if self._timer_due_ms <= due_ms:
+                return
             self._timer.cancel()
-        if self._due_ms < _NEVER:
-            self._timer = self._reactor.callLater(
-                max(self._due_ms - self._clock_ms(), 1) / 1000, self._enforce_and_rearm
-            )
+        if due_ms < _NEVER:
+            self._timer_due_ms = due_ms
+            self._timer = self._reactor.callLater(max(due_ms - self._clock_ms(), 1) / 1000, self._enforce_and_rearm)
