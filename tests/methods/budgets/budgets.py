@@ -18,7 +18,7 @@ HEADER = f"""\
 # What requests cost in all threads of all servers: calls of Python and C functions, and system calls.
 # A table is the server that the client uses; leader and follower are in a cluster of three.
 # A table `five_*` is one member of five voters: its messages to the others, socket sends, reactor iterations, timers,
-# and switches to a thread other than the reactor's.
+# runs of periodic jobs, and switches to a thread other than the reactor's.
 # `{COMMAND}` rewrites this file. A commit that raises a count says why.
 """
 

@@ -10,8 +10,8 @@ from tests.methods.budgets.counted_server import TICK, TICK_S
 from tests.methods.budgets.counting import WRITE, CountedServer, Counts, Meter, metered
 
 VOTERS = 5
-#: The frequent reports of a new cluster are over by then.
-SETTLING_S = 2
+#: The frequent reports of a new cluster are over by then, and its members are idle.
+SETTLING_S = 4
 #: It has one digest check.
 IDLE_S = 5
 WRITES = 5
@@ -22,6 +22,7 @@ FUNCTIONS = {
     "sends": "socket.send",
     "iterations": ITERATION,
     "timers": "twisted.internet.base:ReactorBase.callLater",
+    "periodic_runs": "znoded.net.reactor.periodic:Periodic._run",
 }
 #: Members by their place in `Meter.servers`.
 ROLES = {"five_leader": 0, "five_follower_with_client": 1, "five_follower": 2}
@@ -44,7 +45,7 @@ def _idle(meter: Meter, seconds: float) -> list[Counts]:
 
 
 def _write(meter: Meter) -> list[Counts]:
-    _idle(meter, 2 * TICK_S)
+    _idle(meter, 3 * TICK_S)  # until the pause after the last receipt is over
     meter.exchange(meter.clients["follower"], [WRITE])
     return [_take_counts(meter, server) for server in meter.servers]
 
