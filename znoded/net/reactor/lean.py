@@ -8,6 +8,8 @@ import sys
 from collections import deque
 from collections.abc import Callable
 from contextlib import suppress
+from functools import partial
+from typing import Any
 
 from twisted.internet.epollreactor import EPollReactor
 from twisted.internet.error import ReactorNotRunning
@@ -26,6 +28,9 @@ class LeanReactor(EPollReactor):
 
     def __init__(self) -> None:
         self._soon: deque[Callable[[], object]] = deque()
+        self._from_threads: deque[Callable[[], object]] = deque()
+        #: Schedules a call like `callLater(0, call)`, without a timer's twenty function calls. It cannot be cancelled.
+        self.call_soon = self._soon.append
         self._is_woken = self._is_polling = False
         self._wakeup_fd = os.eventfd(0)
         super().__init__()  # type: ignore[no-untyped-call]
@@ -39,12 +44,20 @@ class LeanReactor(EPollReactor):
         if self._is_polling:
             os.eventfd_write(self._wakeup_fd, 1)
 
-    def call_soon(self, call: Callable[[], object]) -> None:
-        """Schedule `call` like `callLater(0, call)`, without a timer's twenty function calls. It cannot be cancelled.
+    def callFromThread(self, call: Callable[..., object], *arguments: Any, **named: Any) -> None:  # type: ignore[override]
+        """Schedule a call from any thread. Unlike Twisted's queue, this one runs without a pass over the timers."""
+        self._from_threads.append(partial(call, *arguments, **named))
+        self.wakeUp()
 
-        If `call` raises, the main loop logs the error, and the later calls stay queued.
-        """
-        self._soon.append(call)
+    def mainLoop(self) -> None:
+        """Run iterations until the reactor has stopped. If a queued call raises, log that; later calls stay queued."""
+        while self._started:
+            try:
+                self.runUntilCurrent()
+                self.doIteration(self.timeout() if self.running else 0)
+            except BaseException:
+                log.failure("internal error in the main loop")
+        log.info("Main loop terminated.")
 
     def stop(self) -> None:
         """Stop the reactor. Do nothing if it is already stopping, so that a second signal is not an error."""
@@ -52,19 +65,15 @@ class LeanReactor(EPollReactor):
             super().stop()
 
     def runUntilCurrent(self) -> None:
-        """Run due timers, then the `call_soon` queue. Calls added while the queue runs wait for the next iteration."""
+        """Run the calls from threads, the due timers, and the `call_soon` queue, in this order."""
         self._is_woken = False
+        if self._from_threads:
+            _run_queued(self._from_threads)
         timers = self._pendingTimedCalls
-        if (
-            self.threadCallQueue
-            or self._newTimedCalls
-            or self._justStopped
-            or (timers and timers[0].time <= self.seconds())
-        ):
+        if self._newTimedCalls or self._justStopped or (timers and timers[0].time <= self.seconds()):
             super().runUntilCurrent()
-        if soon := self._soon:
-            for _ in range(len(soon)):
-                soon.popleft()()
+        if self._soon:
+            _run_queued(self._soon)
 
     def timeout(self) -> float | None:
         """Return how long the next poll may wait for the first timer, or None if there is no timer."""
@@ -95,3 +104,9 @@ class LeanReactor(EPollReactor):
                 log.failure("internal error while reading from a connection; closing it")
             if why:
                 self._disconnectSelectable(selectable, why, True)  # type: ignore[no-untyped-call]
+
+
+def _run_queued(calls: deque[Callable[[], object]]) -> None:
+    """Run the calls in a queue. Those that are added meanwhile wait for the next iteration."""
+    for _ in range(len(calls)):
+        calls.popleft()()
