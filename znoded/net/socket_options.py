@@ -20,6 +20,8 @@ MAX_RETRANSMIT_MS = 1_000
 #: replication would lag by seconds when thousands of clients make the iterations long.
 BULK_BYTES = 1 << 20
 USUAL_BYTES = Connection.bufferSize
+#: The size of a read that counts as full. With TLS, it may yield up to one record less than the buffer holds.
+BULK_READ_BYTES = USUAL_BYTES // 2
 
 
 def tcp_socket_of(transport: Any) -> socket.socket | None:
@@ -77,15 +79,14 @@ def push(transport: Any) -> None:
 
 
 def allow_bulk(transport: Any) -> None:
-    """Let a TCP or TLS transport write up to `BULK_BYTES` per system call. Call `fit_reads` after each read."""
+    """Let a TCP or TLS transport write up to `BULK_BYTES` per system call."""
     tcp = getattr(transport, "transport", transport)
     if isinstance(tcp, Connection):
         tcp.SEND_LIMIT = BULK_BYTES
 
 
-def fit_reads(transport: Any, received_bytes: int) -> None:
-    """Use a large read buffer only after a large read, because allocating one takes longer than a small read."""
+def fit_reads(transport: Any, is_bulk: bool) -> None:
+    """Choose the read buffer. Use the large one only after `BULK_READ_BYTES`: allocating it slows a small read."""
     tcp = getattr(transport, "transport", transport)
     if isinstance(tcp, Connection):
-        # With TLS, a full read may yield up to one record less than the buffer size.
-        tcp.bufferSize = BULK_BYTES if received_bytes >= USUAL_BYTES // 2 else USUAL_BYTES
+        tcp.bufferSize = BULK_BYTES if is_bulk else USUAL_BYTES

@@ -23,14 +23,9 @@ class HandConnection:
 
     def __init__(self) -> None:
         self.closing = False
-        self.sent: list[bytes] = []
         self.on_ended: Callable[[bool, str], None] = lambda by_other, why: None
         self.fault = ""
         self.versions = Levels().versions
-
-    def send(self, frame: bytes) -> bool:
-        self.sent.append(frame)
-        return True
 
     def close(self) -> None:
         self.closing = True
@@ -176,12 +171,13 @@ def test_a_member_without_an_address_is_dialled_once_it_announces_one() -> None:
     assert bench.link.connected
 
 
-def test_frames_go_to_the_connection_if_there_is_one() -> None:
+def test_the_link_offers_its_connection_while_there_is_one() -> None:
     bench = Bench()
-    assert not bench.link.send(b"frame")
+    assert bench.link.lanes is None
     connection = bench.answer()
-    assert bench.link.send(b"frame")
-    assert connection.sent == [b"frame"]
+    assert bench.link.lanes is connection
+    connection.on_ended(True, "closed")
+    assert bench.link.lanes is None
 
 
 def test_a_link_that_is_broken_off_is_not_connected() -> None:

@@ -17,7 +17,7 @@ def test_a_dead_lane_is_dialled_again(tmp_path, lanes):
     relay.run(5 * SILENCE_S)
     assert relay.dials == 1
     for lane in lanes:
-        dialled = relay.peers[1]._links[2]._connection._connections[lane]
+        dialled = relay.peers[1]._links[2].lanes._connections[lane]
         for way in relay.ways:
             way.is_dead |= dialled in (way.sender, way.receiver)
     relay.run(SILENCE_S + 3)
@@ -46,7 +46,7 @@ def test_a_round_trip_of_four_seconds_is_enough(tmp_path):
 def test_a_busy_member_that_sends_heartbeats_keeps_its_link(tmp_path):
     relay = Relay(tmp_path)
     relay.run(2)
-    relay.peers[1]._links[2]._connection._timer.stop()
+    relay.peers[1]._links[2].lanes._timer.stop()
     for _ in range(30):
         relay.peers[1].push()
         relay.run(1)

@@ -143,7 +143,7 @@ def test_garbage_raises_nothing_but_jute_errors(garbage: Any) -> None:
         (b"\x01\x01" + bytes(51), "an append of 53 bytes"),
         (b"\x02" + Struct(">QI").pack(1, 2**32 - 1), "4294967295 items need at least 17179869180 bytes, 0 are left"),
         (b"\x02" + Struct(">QII").pack(1, 1, 9) + b"12345678", "1 items end at byte 26, their frame at byte 25"),
-        (b"\x01\x01" + Struct(">6QI").pack(1, 2, 3, 4, 5, 6, 2**31), "2147483648 entries need at least"),
+        (b"\x01\x01" + Struct(">6QI").pack(1, 2, 3, 4, 5, 6, 2**31), "2147483648 items need at least"),
         (b"\x01\x01" + Struct(">6QIQBI").pack(1, 2, 3, 4, 5, 6, 1, 7, 3, 0), "no entry has kind 3"),
     ],
 )

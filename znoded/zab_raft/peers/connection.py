@@ -20,7 +20,15 @@ from znoded.jute.frames import FrameSplitter, frame
 from znoded.jute.primitives import JuteError
 from znoded.net.reactor.interface import Reactor
 from znoded.net.sender import sender_for
-from znoded.net.socket_options import allow_bulk, detect_dead_peer, fit_reads, push, retransmit_quickly, tcp_socket_of
+from znoded.net.socket_options import (
+    BULK_READ_BYTES,
+    allow_bulk,
+    detect_dead_peer,
+    fit_reads,
+    push,
+    retransmit_quickly,
+    tcp_socket_of,
+)
 from znoded.net.wrong_protocol import Spoken, with_first_bytes, wrong_protocol
 from znoded.zab_raft.causes import Reason
 from znoded.zab_raft.peers.handshake import HANDSHAKE_BYTES_LIMIT, Accepting, Dialling, Mistrusted, Refused, verdict
@@ -116,8 +124,10 @@ class PeerConnection(Protocol):
         self._reactor = reactor
         self._splitter = FrameSplitter(HANDSHAKE_BYTES_LIMIT)
         self._send_queue: SendQueue
+        #: Sends an encoded frame. Returns False if the send queue is full or the connection is closed.
+        self.send: Callable[[bytes], bool]
         self._timeout: IDelayedCall | None = None
-        self._is_open = False
+        self._is_open = self._reads_bulk = False
         self._first_bytes = b""
         self.has_tls_error = False
         self.closing = False
@@ -133,11 +143,14 @@ class PeerConnection(Protocol):
         self.where = f"{self.host}:{peer.port}" if hasattr(peer, "port") else self.host
         _tune(self.transport)
         self._send_queue = SendQueue(self.transport, HANDSHAKE_BYTES_LIMIT)
+        self.send = self._send_queue.send
         self._start_timeout(self.first_payload_timeout_s)
 
     def dataReceived(self, data: bytes) -> None:
         size_bytes = len(data)
-        fit_reads(self.transport, size_bytes)
+        if (size_bytes >= BULK_READ_BYTES) != self._reads_bulk:
+            self._reads_bulk = not self._reads_bulk
+            fit_reads(self.transport, self._reads_bulk)
         self.received_bytes += size_bytes
         self.last_received_s = self._reactor.seconds()
         if self.on_bytes:
@@ -195,10 +208,6 @@ class PeerConnection(Protocol):
         if self.sends_bulk and (handle := tcp_socket_of(self.transport)):
             detect_dead_peer(handle, BULK_UNACKNOWLEDGED_MS // 1000)
 
-    def send(self, frame: bytes) -> bool:
-        """Send an encoded frame. Return False if the send queue is full or the connection is closed."""
-        return not self.closing and self._send_queue.send(frame)
-
     @property
     def is_gone(self) -> bool:
         """Whether the connection is closed, or a write has failed and `ended` is about to be called."""
@@ -211,7 +220,7 @@ class PeerConnection(Protocol):
 
     def send_handshake(self, payload: bytes) -> None:
         """Frame and send a handshake payload."""
-        self._send_queue.send(frame(payload))
+        self.send(frame(payload))
 
     def refuse(self, reason: str) -> None:
         """Reject the peer: log `reason` and close the connection."""

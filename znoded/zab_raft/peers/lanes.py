@@ -198,6 +198,8 @@ class Lanes:
 
         Heartbeats and votes have their own connection. If one is dropped, the link closes, so no later frame passes it.
         """
+        if self._entries.closing or self._control.closing:
+            return False
         if not is_control(encoded):
             is_sent = self._send_entries(encoded)
             if not is_sent or encoded[_KIND_AT] not in _ON_BOTH_LANES:

@@ -59,7 +59,8 @@ class Link:
         self._events = events
         self._log = log
         self._backoff = Backoff(FIRST_PAUSE_S, LONGEST_PAUSE_S, random)
-        self._connection: Lanes | None = None
+        #: The connections that frames are sent through, or None while there are none.
+        self.lanes: Lanes | None = None
         self._dialling: Deferred[Any] | None = None
         self._pause: IDelayedCall | None = None
         #: The feature level that the member supports; 0 without a connection. No property, since each report reads it.
@@ -71,27 +72,27 @@ class Link:
 
     @property
     def connected(self) -> bool:
-        return self._connection is not None and not self._connection.closing
+        return self.lanes is not None and not self.lanes.closing
 
     @property
     def allowed_level(self) -> int:
         """The member's supported feature level, capped by its operator's limit; 0 without a connection."""
-        return self._connection.versions.allowed if self._connection is not None and self.connected else 0
+        return self.lanes.versions.allowed if self.lanes is not None and self.connected else 0
 
     @property
     def fault(self) -> str:
         """A description of the connection's problem, or of why there is no connection; "" if none is known."""
-        if self._connection is not None:
-            return self._connection.fault
+        if self.lanes is not None:
+            return self.lanes.fault
         return "it runs without this cluster's data, and waits to join" if self._peer_unjoined else ""
 
     @property
     def has_severe_loss(self) -> bool:
-        return self._connection is not None and self._connection.loss.is_severe
+        return self.lanes is not None and self.lanes.loss.is_severe
 
     @property
     def has_any_loss(self) -> bool:
-        return self._connection is not None and self._connection.loss.packets > 0
+        return self.lanes is not None and self.lanes.loss.packets > 0
 
     def start(self) -> None:
         """Connect to the member, and keep reconnecting until `stop` is called."""
@@ -114,19 +115,15 @@ class Link:
             self._backoff.reset()
             self.start()
 
-    def send(self, frame: bytes) -> bool:
-        """Send an encoded frame. Return False if the link is disconnected or its queue is full."""
-        return self._connection is not None and self._connection.send(frame)
-
     def push(self) -> None:
         """Flush buffered frames to the socket now, without waiting for the reactor."""
-        if self._connection is not None:
-            self._connection.push()
+        if self.lanes is not None:
+            self.lanes.push()
 
     def break_off(self) -> None:
         """Close the current connection, which makes the link reconnect."""
-        if self._connection is not None:
-            self._connection.close()
+        if self.lanes is not None:
+            self.lanes.close()
 
     def stop(self) -> None:
         """Close the link permanently. No callbacks follow."""
@@ -136,9 +133,9 @@ class Link:
             self._pause = None
         if self._dialling is not None:
             self._dialling.cancel()
-        if self._connection is not None:
-            self._connection.close()
-            self._connection = None
+        if self.lanes is not None:
+            self.lanes.close()
+            self.lanes = None
 
     def _addresses(self) -> list[str]:
         return self._placement.addresses(self.number, self.address, self._announced)
@@ -146,7 +143,7 @@ class Link:
     def _opened(self, connection: Lanes) -> None:
         self._dialling = None
         connection.on_ended = self._lost
-        self._connection, self._peer_unjoined = connection, False
+        self.lanes, self._peer_unjoined = connection, False
         self.level = connection.versions.supported
         self._opened_s = self._dialler.reactor.seconds()
         self._reported_unreachable.clear()
@@ -173,7 +170,7 @@ class Link:
         self._try_again()
 
     def _lost(self, by_other: bool, why: str) -> None:
-        fault, self._connection, self.level = self.fault, None, 0
+        fault, self.lanes, self.level = self.fault, None, 0
         if self._stopped:
             return
         self._log.warn(

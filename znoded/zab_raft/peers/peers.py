@@ -332,11 +332,9 @@ class Peers:
         link reconnects, so that no later proposal overtakes it. Raises ValueError if the frame is too long.
         """
         link = self._links.get(raft_id)
-        if link is None or not link.connected:
+        if link is None or link.lanes is None or (kind in FRAME_LEVELS and link.level < FRAME_LEVELS[kind]):
             return False
-        if kind in FRAME_LEVELS and link.level < FRAME_LEVELS[kind]:
-            return False
-        sent = link.send(encode_frame(kind, record))
+        sent = link.lanes.send(encode_frame(kind, record))
         if not sent and kind in (FrameKind.FORWARD, FrameKind.CHANGE):
             link.break_off()
         return sent

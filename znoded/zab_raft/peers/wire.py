@@ -135,14 +135,16 @@ _HEAD = Struct(">IB")
 _COUNT = Struct(">I")
 _ID = Struct(">Q")
 _APPEND = Struct(">6QI")
+_FORWARD = Struct(">QI")
 _SNAPSHOT = Struct(">5Q")
 _CONFIGURATION = Struct(">?Q")
 #: The size of a Raft frame's prefix: the frame kind and the message code.
 _CODE_BYTES = 2
 _APPEND_END = _CODE_BYTES + _APPEND.size
+_FORWARD_END = 1 + _FORWARD.size
 _MIN_ENTRY_BYTES = 13
-#: An alias for the hot path: looking up an enum member costs as much as several calls.
-RAFT = FrameKind.RAFT
+#: Aliases for the hot path: looking up an enum member costs as much as several calls.
+RAFT, FORWARD = FrameKind.RAFT, FrameKind.FORWARD
 _KINDS = list(EntryKind)
 _kind_of = _KINDS.__getitem__  # twice as fast on a list as on a tuple
 
@@ -181,8 +183,7 @@ def _decode_append(payload: bytes) -> AppendRequest:
     sender, to, term, previous_index, previous_term, commit, count = _APPEND.unpack_from(payload, _CODE_BYTES)
     if not count and not rest_bytes:  # only announces the commit index
         return AppendRequest(sender, to, term, previous_index, previous_term, (), commit)
-    if count * _MIN_ENTRY_BYTES > rest_bytes:  # check the count before allocating
-        raise JuteError(f"{count} entries need at least {count * _MIN_ENTRY_BYTES} bytes, {rest_bytes} are left")
+    _check_count(rest_bytes, count, _MIN_ENTRY_BYTES)
     columns = columns_layout(count)
     heads = columns.unpack_from(payload, _APPEND_END)
     try:
@@ -230,23 +231,23 @@ def _decode_configuration(reader: Reader) -> Configuration:
 
 def _decode_ids(reader: Reader) -> frozenset[int]:
     (count,) = reader.unpack(_COUNT)
-    _check_count(reader, count, _ID.size)
+    _check_count(reader.remaining, count, _ID.size)
     return frozenset(reader.unpack(_ids(count)))
 
 
 def _encode_forward(forward: Forward) -> list[bytes]:
     commands = forward.commands
     count = len(commands)
-    return [_ID.pack(forward.term), _COUNT.pack(count), lengths_layout(count).pack(*map(len, commands)), *commands]
+    return [_FORWARD.pack(forward.term, count), lengths_layout(count).pack(*map(len, commands)), *commands]
 
 
 def _decode_forward(payload: bytes) -> Forward:
-    reader = Reader(payload, 1)
-    (term,) = reader.unpack(_ID)
-    (count,) = reader.unpack(_COUNT)
-    _check_count(reader, count, _COUNT.size)
-    lengths = reader.unpack(lengths_layout(count))
-    return Forward(term, _slices(payload, reader.position, lengths))
+    if len(payload) < _FORWARD_END:
+        raise JuteError(f"forwarded commands of {len(payload)} bytes")
+    term, count = _FORWARD.unpack_from(payload, 1)
+    _check_count(len(payload) - _FORWARD_END, count, _COUNT.size)
+    lengths = lengths_layout(count)
+    return Forward(term, _slices(payload, _FORWARD_END + lengths.size, lengths.unpack_from(payload, _FORWARD_END)))
 
 
 def _encode_change(change: Change) -> list[bytes]:
@@ -277,10 +278,10 @@ def _slices(payload: bytes, start: int, lengths: Sequence[int]) -> list[bytes]:
     return list(map(stream.read, lengths))
 
 
-def _check_count(reader: Reader, count: int, min_item_bytes: int) -> None:
+def _check_count(rest_bytes: int, count: int, min_item_bytes: int) -> None:
     """Raise JuteError if `count` items cannot fit into the remaining bytes. Call this before allocating them."""
-    if count * min_item_bytes > reader.remaining:
-        raise JuteError(f"{count} items need at least {count * min_item_bytes} bytes, {reader.remaining} are left")
+    if count * min_item_bytes > rest_bytes:
+        raise JuteError(f"{count} items need at least {count * min_item_bytes} bytes, {rest_bytes} are left")
 
 
 @lru_cache(16)
