@@ -121,7 +121,7 @@ MUTANTS = [
     Mutant(
         "commit-is-never-told",
         "leadership.py",
-        "        self._tail.free_to(index)\n        self._commit_notice_due = True\n",
+        "        self._tail.free_to(index)\n        self.is_commit_notice_due = True\n",
         "        self._tail.free_to(index)\n",
     ),
     Mutant("a-lost-answer-is-not-repeated", "raft.py", " and self.log.committed > committed:", ":"),
@@ -286,10 +286,8 @@ MUTANTS = [
     Mutant(
         "read-is-served-before-its-index-is-applied",
         "node.py",
-        "        reads = [context for context, index in self._reads if index <= applied]\n"
-        "        self._reads = [(context, index) for context, index in self._reads if index > applied]\n",
-        "        reads = [context for context, index in self._reads if index <= applied or True]\n"
-        "        self._reads = []\n",
+        "            if index <= raft.log.applied:\n",
+        "            if True:\n",
     ),
     Mutant(
         "votes-while-the-leader-is-heard",

@@ -131,11 +131,14 @@ class Member:
         require(False, "liveness", f"the output of {self.id} does not end")
 
     def take_ready(self, max_committed: int | None = None) -> bool:
-        """Handle the core's next Ready, with at most so many entries to apply. Return whether there was one."""
-        if (ready := self.node.ready(lambda entries: len(entries[:max_committed]))) is None:
+        """Handle the core's messages and next Ready, with at most so many entries to apply. Return if there was any."""
+        messages = self.node.take_messages()
+        ready = self.node.ready(lambda entries: len(entries[:max_committed]))
+        if not messages and ready is None:
             return False
         self.cell.note_state(self)
-        self.cell.sent(self, ready.messages)
+        self.cell.sent(self, messages)
+        ready = ready or Ready()
         if ready.must_store:
             self.writes.append(ready)
         self.to_apply += ready.committed

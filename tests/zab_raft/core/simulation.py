@@ -36,6 +36,10 @@ from znoded.zab_raft.core.stored import StoredLog
 TRACE_LINES_SHOWN = 60
 
 
+def _take_output(node: Node) -> tuple[list[Message], Ready | None]:
+    return node.take_messages(), node.ready()
+
+
 class Simulation:
     """One run of the simulator. It drives each member's `Node`, and plays the network, the disks and the clients.
 
@@ -186,9 +190,10 @@ class Simulation:
     # The driver's part of the contract
 
     def _pump(self, member: Member) -> None:
-        while (ready := member.alive.ready()) is not None:
-            assert ready.snapshot or ready.committed or member.alive.ready() is None, "a Ready has all there is to do"
-            for message in ready.messages:
+        while any(output := _take_output(member.alive)):
+            messages, ready = output[0], output[1] or Ready()
+            assert ready.snapshot or ready.committed or not any(_take_output(member.alive)), "that was all to do"
+            for message in messages:
                 self._send(member, message)
             if ready.must_store:
                 member.writes.append(ready)

@@ -58,29 +58,30 @@ def test_nothing_to_do_is_no_ready() -> None:
 def test_entries_and_hard_state_come_in_one_ready() -> None:
     node = new_node()
     node.step(append(1, 3, (0, 0), command(1, 3), command(2, 3), commit=1))
+    assert not node.take_messages()
     ready = take(node)
     assert (ready.hard_state, ready.entries) == (HardState(3, NOBODY, 1), [command(1, 3), command(2, 3)])
     assert ready.must_store
-    assert (ready.messages, ready.messages_after_sync) == ([], [AppendResponse(2, 1, 3, 2)])
+    assert ready.messages_after_sync == [AppendResponse(2, 1, 3, 2)]
     assert node.ready() is None, "each thing comes once"
 
 
 def test_a_commit_alone_is_no_reason_to_store() -> None:
     node = new_node((command(1, 3),), HardState(3, NOBODY, 0))
     node.step(Heartbeat(1, 2, 3, 1, 0))
+    assert node.take_messages() == [HeartbeatResponse(2, 1, 3, 0)]
     ready = take(node)
     assert not ready.must_store
-    assert ready.hard_state == HardState(3, NOBODY, 1)
-    assert ready.messages == [HeartbeatResponse(2, 1, 3, 0)]
     assert ready.committed == [command(1, 3)]
+    node.step(append(1, 3, (1, 3), command(2, 3)))
+    assert take(node).hard_state == HardState(3, NOBODY, 1), "it goes along with the next write"
 
 
 def test_an_answer_leaves_at_once_if_all_it_depends_on_is_durable() -> None:
     node = new_node((command(1, 3),), HardState(3, NOBODY, 0))
     node.step(append(1, 3, (0, 0), command(1, 3)))
-    ready = take(node)
-    assert not ready.must_store
-    assert ready.messages == [AppendResponse(2, 1, 3, 1)]
+    assert node.take_messages() == [AppendResponse(2, 1, 3, 1)]
+    assert node.ready() is None
 
 
 def test_an_answer_waits_for_the_writes_under_way() -> None:
@@ -88,13 +89,14 @@ def test_an_answer_waits_for_the_writes_under_way() -> None:
     node.step(append(1, 3, (0, 0), command(1, 3)))
     first = take(node)
     node.step(append(1, 3, (0, 0), command(1, 3)))
+    assert not node.take_messages()
     second = take(node)
     assert second.must_store
-    assert (second.entries, second.messages) == ([], [])
+    assert (second.entries, second.messages_after_sync) == ([], [AppendResponse(2, 1, 3, 1)])
     node.stored(first)
     node.stored(second)
     node.step(append(1, 3, (0, 0), command(1, 3)))
-    assert take(node).messages == [AppendResponse(2, 1, 3, 1)]
+    assert node.take_messages() == [AppendResponse(2, 1, 3, 1)]
 
 
 def test_a_candidate_that_has_found_a_leader_requests_no_votes() -> None:
@@ -160,7 +162,7 @@ def test_a_member_whose_invariant_broke_takes_no_call_any_more() -> None:
     node = new_node((command(1, 1),), HardState(1, NOBODY, 1))
     with pytest.raises(InvariantBroken) as broken:
         node.applied(1)
-    for call in (node.tick, node.campaign, node.ready, node.forget_leader):
+    for call in (node.tick, node.campaign, node.take_messages, node.ready, node.forget_leader):
         with pytest.raises(InvariantBroken) as again:
             call()
         assert again.value is broken.value

@@ -23,7 +23,7 @@ from znoded.zab_raft.core.messages import (
     Snapshot,
     VoteRequest,
 )
-from znoded.zab_raft.core.node import Node, Role
+from znoded.zab_raft.core.node import Node, Ready, Role
 from znoded.zab_raft.core.stored import StoredLog
 
 THREE = Configuration.of([1, 2, 3])
@@ -57,9 +57,8 @@ def test_vote_needs_a_log_that_reaches_the_floor(
 ) -> None:
     node = repaired(LogEnd(2, 5))
     node.step(VoteRequest(1, 2, 4, pre_vote, False, last_index, last_term, 0, 0))
-    ready = node.ready()
-    assert ready is not None
-    assert [answer.granted for answer in (*ready.messages, *ready.messages_after_sync)] == [granted]
+    answers = *node.take_messages(), *(node.ready() or Ready()).messages_after_sync
+    assert [answer.granted for answer in answers] == [granted]
 
 
 @pytest.mark.parametrize(("floor", "role"), [(LogEnd(1, 4), Role.FOLLOWER), (LogEnd(1, 3), Role.PRE_CANDIDATE)])

@@ -11,23 +11,20 @@ from znoded.zab_raft.core.messages import NOBODY
 from znoded.zab_raft.replica.timings import Timings
 
 
-def ready(entries: range = range(0), committed: range = range(0)) -> Any:
-    return SimpleNamespace(
-        snapshot=None,
-        entries=[SimpleNamespace(index=index) for index in entries],
-        committed=[SimpleNamespace(index=index) for index in committed],
-    )
+def ready(entries: range) -> Any:
+    return SimpleNamespace(snapshot=None, entries=[SimpleNamespace(index=index) for index in entries])
 
 
 def test_each_entry_is_timed_from_its_append_and_a_replaced_one_is_not() -> None:
     clock = Clock()
     timings = Timings(clock.seconds)
-    timings.observe_ready(ready(range(1, 4)))
-    timings.observe_ready(ready(range(4, 9)))
+    timings.appended(ready(range(1, 4)))
+    timings.appended(ready(range(4, 9)))
     clock.advance(1)
-    timings.observe_ready(ready(range(4, 6), committed=range(1, 4)))
+    timings.appended(ready(range(4, 6)))
+    timings.committed(3)
     clock.advance(2)
-    timings.observe_ready(ready(committed=range(4, 6)))
+    timings.committed(5)
     assert (timings.commits.count, timings.commits.sum_s) == (5, 3 * 1 + 2 * 2)
 
 

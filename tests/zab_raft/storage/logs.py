@@ -25,7 +25,9 @@ def entries(first_index: int, *terms: int, size_bytes: int = 1) -> list[Entry]:
 
 def ready(written: Sequence[Entry], term: int, commit: int = 0, log_end: int = 0, vote: int = 0) -> Ready:
     end = written[-1].index if written else log_end
-    return Ready(1, HardState(term, vote, commit), (end, term), True, None, written, (), (), (), (), ())
+    return Ready(
+        must_store=True, number=1, hard_state=HardState(term, vote, commit), log_end=(end, term), entries=written
+    )
 
 
 def write(log: Log, *readies: Ready) -> None:

@@ -141,7 +141,7 @@ def test_log_that_begins_anew_forgets_what_was_before(tmp_path: Path) -> None:
     log = begin(tmp_path)
     write(log, ready(entries(1, *[1] * 60, size_bytes=12), term=1))
     snapshot = Snapshot(90, 2, ALONE)
-    log.append(Restart.after_snapshot(Ready(1, HardState(3, 0, 90), (90, 2), True, snapshot, (), (), (), (), (), ())))
+    log.append(Restart.after_snapshot(Ready(hard_state=HardState(3, 0, 90), log_end=(90, 2), snapshot=snapshot)))
     write(log, ready(entries(91, 3), term=3, commit=90))
     assert len(list(tmp_path.glob("*.log"))) == 1
     recovery = read(tmp_path, 90, 2)
@@ -157,7 +157,7 @@ def test_log_that_begins_anew_still_has_the_segment_that_was_kept_to_be_used_aga
     log.forget(60)
     assert (tmp_path / "spare.next").exists()
     snapshot = Snapshot(90, 2, ALONE)
-    log.append(Restart.after_snapshot(Ready(1, HardState(3, 0, 90), (90, 2), True, snapshot, (), (), (), (), (), ())))
+    log.append(Restart.after_snapshot(Ready(hard_state=HardState(3, 0, 90), log_end=(90, 2), snapshot=snapshot)))
     for index in range(91, 191):
         write(log, ready(entries(index, 3, size_bytes=12), term=3, commit=90))
     assert not (tmp_path / "spare.next").exists()

@@ -44,6 +44,8 @@ class Leadership:
         #: Followers whose next entries are only on disk. The driver pops each id, reads, and calls `entries_read`.
         self.entries_wanted: set[int] = set()
         self.progress: dict[int, Progress] = {}
+        #: Whether a follower may have to be told of a new commit index. See `send_commit_notices`.
+        self.is_commit_notice_due = False
         self._raft = raft
         self._log = raft.log
         self._options = raft.options
@@ -54,7 +56,6 @@ class Leadership:
         self._tail = Inflights(UNLIMITED, raft.options.tail_bytes)
         self._pending_change = raft.log.last_index
         self._term_start = raft.log.last_index + 1
-        self._commit_notice_due = False
         self._notices_delayed: Collection[int] = ()
         self._heartbeat_elapsed = 0
         self._check_elapsed = -raft.pace.slack_ticks  # a follower may need a disk write before its first response
@@ -102,7 +103,7 @@ class Leadership:
     def delay_commit_notices(self, members: Collection[int]) -> None:
         """Set the members that are sent no extra message for a new commit index; it reaches them with other traffic."""
         self._notices_delayed = members
-        self._commit_notice_due = True
+        self.is_commit_notice_due = True
 
     def transfer(self, target: int, probe: bytes) -> None:
         """Start transferring leadership to a voter, which has an election timeout to catch up. Raises Refused.
@@ -117,7 +118,7 @@ class Leadership:
         if probe and self._raft.pace.slack_ticks and not self.progress[target].is_silent:
             self._append(EntryKind.COMMAND, [probe])
             self._replicate()
-        self.transferee = target
+        self._transfer_to(target)
         self._transfer_elapsed = self._transfer_commit_ticks = self._transfer_slack_ticks = 0
         if not self._finish_transfer(target):
             self._send_append(target, even_if_empty=True)
@@ -269,7 +270,7 @@ class Leadership:
             return
         self._sync_members(recently_active=True)
         if self.transferee not in configuration.voters:
-            self.transferee = NOBODY
+            self._transfer_to(NOBODY)
         if not self._advance_commit():
             self._probe()
         self._confirm_reads()
@@ -277,15 +278,14 @@ class Leadership:
     def send_commit_notices(self) -> None:
         """Send an append, empty if necessary, to each follower whose commit index it would advance.
 
-        This runs once per Ready, so the commit index usually travels with the next entries. The notice for a
+        This runs once per batch of output, so the commit index usually travels with the next entries. The notice for a
         configuration change is never delayed: after applying the change, the leader may stop sending to that follower.
         """
-        if self._commit_notice_due:
-            self._commit_notice_due = False
-            delayed = self._notices_delayed if self._pending_change <= self._log.applied else ()
-            for member, progress in self.progress.items():
-                if member != self._raft.id and member not in delayed and progress.lacks_commit(self._log.committed):
-                    self._send_append(member, even_if_empty=True)
+        self.is_commit_notice_due = False
+        delayed = self._notices_delayed if self._pending_change <= self._log.applied else ()
+        for member, progress in self.progress.items():
+            if member != self._raft.id and member not in delayed and progress.lacks_commit(self._log.committed):
+                self._send_append(member, even_if_empty=True)
 
     def leave_joint(self) -> None:
         """Propose leaving an `auto_leave` joint configuration, unless a configuration change is still unapplied."""
@@ -309,7 +309,7 @@ class Leadership:
             return False
         self._log.commit_to(index)
         self._tail.free_to(index)
-        self._commit_notice_due = True
+        self.is_commit_notice_due = True
         if not self._reads.is_idle:
             self._confirm_reads()
             self._begin_reads()
@@ -424,7 +424,7 @@ class Leadership:
         progress.check()
         if response.index > self._log.committed:
             self._advance_commit()
-        self._commit_notice_due = True
+        self.is_commit_notice_due = True
         self._fill_window(response.sender)
         if self._finish_transfer(response.sender) and self._raft.pace.slack_ticks:
             self._transfer_elapsed = 0  # the transferee still has to store its vote
@@ -465,7 +465,7 @@ class Leadership:
         self._transfer_slack_ticks = max(self._transfer_slack_ticks, self._raft.pace.slack_ticks)
         slack_ticks = min(self._transfer_slack_ticks, LATENCY_FACTOR * self._transfer_commit_ticks)
         if self._transfer_elapsed >= self._options.election_ticks + slack_ticks:
-            self.transferee = NOBODY
+            self._transfer_to(NOBODY)
 
     # Heartbeats and reads
 
@@ -525,6 +525,10 @@ class Leadership:
     def _check_proposable(self) -> None:
         if self.transferee:
             raise Refused(Reason.TRANSFERRING, f"to {self.transferee}")
+
+    def _transfer_to(self, target: int) -> None:
+        self._raft.has_election_news |= target != self.transferee
+        self.transferee = target
 
     def _finish_transfer(self, member: int) -> bool:
         """Send TimeoutNow if `member` is the transferee and has the whole log. Return whether it was sent."""

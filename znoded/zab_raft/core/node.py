@@ -2,8 +2,8 @@
 
 The driver must:
 
-1. Call `ready()` after every call that may have changed something, and again after a Ready that has a snapshot.
-2. Send `messages` at once.
+1. After every call that may have changed something, send what `take_messages()` returns.
+2. Then call `ready()`. After a Ready that has a snapshot or committed entries, begin again at 1.
 3. If `must_store`: write the Ready's snapshot, hard state and entries as one atomic record. Keep the order of the
    Readies; any number of writes may be in flight. The entries replace the stored log from their first index on. A
    snapshot replaces the state machine's state when it is stored. Only once the record is durable, send
@@ -50,23 +50,22 @@ T = TypeVar("T")
 
 
 class Ready(NamedTuple):
-    """A batch of work for the driver: state to store, messages to send, entries to apply and reads to serve.
+    """A batch of work for the driver: state to store, entries to apply and reads to serve.
 
-    `number` counts the Readies with `must_store`. `log_end` is the log's last (index, term) once this Ready is stored.
-    `hard_state` is always current, but a change of its commit index alone does not set `must_store`.
+    The fields from `number` on are set only with `must_store`, which a new commit index alone does not set. `number`
+    counts such Readies. `log_end` is the log's last (index, term) once this Ready is stored.
     """
 
-    number: int
-    hard_state: HardState
-    log_end: tuple[int, int]
-    must_store: bool
-    snapshot: Snapshot | None
-    entries: Sequence[Entry]
-    committed: Sequence[Entry]
-    reads: Sequence[int]
-    failed_reads: Sequence[int]
-    messages: Sequence[Message]
-    messages_after_sync: Sequence[Message]
+    committed: Sequence[Entry] = ()
+    reads: Sequence[int] = ()
+    failed_reads: Sequence[int] = ()
+    must_store: bool = False
+    number: int = 0
+    hard_state: HardState = HardState()
+    log_end: tuple[int, int] = (0, 0)
+    snapshot: Snapshot | None = None
+    entries: Sequence[Entry] = ()
+    messages_after_sync: Sequence[Message] = ()
 
 
 def _unless_failed(call: Callable[Concatenate[Node, P], T]) -> Callable[Concatenate[Node, P], T]:
@@ -153,12 +152,6 @@ class Node:
     def leading_term(self) -> int:
         """The term in which this member leads now; 0 if it does not."""
         return self.raft.term if self.raft.leadership else 0
-
-    @property
-    def election_state(self) -> object:
-        """An opaque value that changes whenever the role, the term, the leader or the target of a transfer changes."""
-        raft = self.raft
-        return raft.term, raft.leader, raft.tally, raft.leadership.transferee if raft.leadership else NOBODY
 
     @property
     def configuration(self) -> Configuration:
@@ -327,48 +320,47 @@ class Node:
     # Output
 
     @_unless_failed
+    def take_messages(self) -> list[Message]:
+        """Return the messages that need not wait for the disk. None is returned twice."""
+        raft = self.raft
+        if raft.leadership and raft.leadership.is_commit_notice_due:
+            raft.leadership.send_commit_notices()
+        messages, raft.messages = raft.messages, []
+        if raft.messages_after_sync and self._readies_taken == self._readies_stored and not self._has_writes():
+            messages += raft.messages_after_sync  # everything they depend on is already durable
+            raft.messages_after_sync = []
+        return messages
+
+    @_unless_failed
     def ready(self, admit: Callable[[Sequence[Entry]], int] = len) -> Ready | None:
         """Return the next batch of work for the driver, or None if there is none. No work is returned twice.
 
         `admit` returns how many of the next committed entries may be applied now.
         """
         raft = self.raft
-        log, unstable = raft.log, raft.log.unstable
-        if raft.leadership:
-            raft.leadership.send_commit_notices()
+        log = raft.log
+        committed = self._take_committed(admit) if log.committed > log.handed_out else ()
+        reads = self._take_reads() if raft.confirmed_reads or self._reads else ()
+        failed_reads, raft.failed_reads = raft.failed_reads, []
+        if not (raft.messages_after_sync or self._has_writes()):
+            return Ready(committed, reads, failed_reads) if committed or reads or failed_reads else None
+        unstable = log.unstable
         snapshot = unstable.snapshot and unstable.take_snapshot()
         # A snapshot is stored without entries: it replaces the state machine's state, and nothing else changes with it.
-        entries = unstable.take_entries() if unstable.entries and not snapshot else []
-        writes = bool(snapshot or entries or (raft.term, raft.vote) != self._stored_vote)
-        messages, raft.messages = raft.messages, []
+        entries = [] if snapshot else unstable.take_entries()
         after_sync: list[Message] = []
         if not (snapshot and unstable.entries):  # otherwise the messages may acknowledge entries of the next Ready
             after_sync, raft.messages_after_sync = raft.messages_after_sync, []
-        if after_sync and not writes and self._readies_taken == self._readies_stored:
-            messages, after_sync = messages + after_sync, []  # everything they depend on is already durable
-        must_store = writes or bool(after_sync)
-        committed = self._take_committed(admit) if log.committed > log.handed_out else []
-        reads = self._take_reads() if raft.confirmed_reads or self._reads else []
-        failed_reads, raft.failed_reads = raft.failed_reads, []
-        if not (must_store or committed or reads or failed_reads or messages):
-            return None
         log_end = (snapshot.index, snapshot.term) if snapshot else (log.last_index, log.last_term)
-        if must_store:
-            self._readies_taken += 1
-            self._stored_vote = raft.term, raft.vote
-        return Ready(
-            self._readies_taken if must_store else 0,
-            HardState(raft.term, raft.vote, min(log.committed, log_end[0])),
-            log_end,
-            must_store,
-            snapshot,
-            entries,
-            committed,
-            reads,
-            failed_reads,
-            messages,
-            after_sync,
-        )
+        hard_state = HardState(raft.term, raft.vote, min(log.committed, log_end[0]))
+        self._readies_taken = number = self._readies_taken + 1
+        self._stored_vote = raft.term, raft.vote
+        return Ready(committed, reads, failed_reads, True, number, hard_state, log_end, snapshot, entries, after_sync)
+
+    def _has_writes(self) -> bool:
+        """Return whether there are entries, a snapshot, a term or a vote that no Ready has asked to store."""
+        raft = self.raft
+        return raft.log.unstable.is_due or (raft.term, raft.vote) != self._stored_vote
 
     def after_sync(self, ready: Ready) -> list[Message]:
         """Return the messages to send now that `ready` is durable.
@@ -433,11 +425,13 @@ class Node:
     def _take_reads(self) -> list[int]:
         """Remove and return the contexts of the confirmed reads whose read index has been applied."""
         raft = self.raft
-        self._reads += raft.confirmed_reads
-        raft.confirmed_reads = []
-        applied = raft.log.applied
-        reads = [context for context, index in self._reads if index <= applied]
-        self._reads = [(context, index) for context, index in self._reads if index > applied]
+        confirmed, self._reads, raft.confirmed_reads = self._reads + raft.confirmed_reads, [], []
+        reads = []
+        for context, index in confirmed:
+            if index <= raft.log.applied:
+                reads.append(context)
+            else:
+                self._reads.append((context, index))
         return reads
 
     def _leadership(self) -> Leadership:

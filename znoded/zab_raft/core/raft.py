@@ -82,6 +82,8 @@ class Raft:
         self.leader = NOBODY
         self.leadership: Leadership | None = None
         self.tally: Tally | None = None
+        #: Set when the role, the term, the leader or the target of a transfer may have changed. The driver clears it.
+        self.has_election_news = True
         self.messages: list[Message] = []
         self.messages_after_sync: list[Message] = []
         self.confirmed_reads: list[tuple[int, int]] = []
@@ -243,6 +245,7 @@ class Raft:
         self.pace.interrupt()
         self.leadership = None
         self.tally = None
+        self.has_election_news = True
         self.leader = leader
         self._acknowledged_index = 0
         self._election_elapsed = 0

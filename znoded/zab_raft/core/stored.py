@@ -75,6 +75,11 @@ class StoredLog:
     _unapplied_bytes: int
     _unapplied: list[Entry]
     _term_runs: list[tuple[int, int]]
+    #: The index of the first entry that can be read from disk.
+    oldest_index: int
+    #: The index of the first entry available in memory. Compacted entries before it may still await `evict`.
+    first_index: int
+    last_index: int
     unread: Unread
     #: The size of the applied entries not yet in a checkpoint. The driver subtracts what each checkpoint covers.
     unsaved_bytes: int
@@ -92,28 +97,14 @@ class StoredLog:
         stored = cls(snapshot)
         stored.unread = unread
         stored._term_runs += [run for run in term_runs if run[1] > snapshot.term]
-        stored._base_index = stored._applied_index = unread.end_index - 1
+        stored._begin_after(unread.end_index - 1)
         stored.append(entries)
         return stored
-
-    @property
-    def first_index(self) -> int:
-        """The index of the first entry available in memory. Compacted entries before it may still await `evict`."""
-        return max(self._base_index + 1, self.oldest_index)
-
-    @property
-    def oldest_index(self) -> int:
-        """The index of the first entry that can be read from disk."""
-        return self._term_runs[0][0] + 1
 
     @property
     def term_runs(self) -> list[tuple[int, int]]:
         """The terms of the entries that are only on disk, run-length encoded as (first index, term) pairs."""
         return list(self._term_runs)
-
-    @property
-    def last_index(self) -> int:
-        return self._applied_index + len(self._unapplied)
 
     @property
     def backlog_bytes(self) -> int:
@@ -159,12 +150,22 @@ class StoredLog:
             del self._unapplied[-len(replaced) :]
         self._unapplied_bytes += size_bytes(entries)
         self._unapplied += entries
+        self.last_index = entries[-1].index
 
     def _cut_unread(self, index: int) -> None:
         self.unread.cut(index)
         self._term_runs = [run for run in self._term_runs if run[0] < index]
-        self._base_index = self._applied_index = index - 1
+        self._begin_after(index - 1)
+
+    def _begin_after(self, index: int) -> None:
+        """Make the entry after `index` the next one in memory, where no applied entry may be."""
+        self._base_index = self._applied_index = self.last_index = index
         self._unapplied, self._unapplied_bytes = [], 0
+        self._update_first_indexes()
+
+    def _update_first_indexes(self) -> None:
+        self.oldest_index = self._term_runs[0][0] + 1
+        self.first_index = max(self._base_index + 1, self.oldest_index)
 
     def applied_to(self, index: int) -> None:
         """Mark the entries up to `index` as applied, and keep them in a leaner form. The log must have `index`."""
@@ -200,13 +201,12 @@ class StoredLog:
     def restore(self, snapshot: Snapshot) -> None:
         """Replace the whole log with a durable snapshot."""
         self.snapshot = snapshot
-        self._base_index = self._applied_index = snapshot.index
         self._term_runs = [(snapshot.index, snapshot.term)]
+        self._begin_after(snapshot.index)
         self._terms: list[int] = []
         self._kinds: list[EntryKind] = []
         self._data: list[bytes] = []
-        self._applied_bytes = self._unapplied_bytes = self.unsaved_bytes = 0
-        self._unapplied = []
+        self._applied_bytes = self.unsaved_bytes = 0
         self.unread = Unread()
 
     def compact(self, snapshot: Snapshot, keep_from: int) -> None:
@@ -224,11 +224,13 @@ class StoredLog:
         term = self.term(index)
         if term is not None:
             self._term_runs = [(index, term), *(run for run in self._term_runs if run[0] > index)]
+            self._update_first_indexes()
 
     def _drop(self, drop_count: int) -> None:
         while (position := bisect_right(self._terms, self._term_runs[-1][1])) < drop_count:
             self._term_runs.append((self._base_index + 1 + position, self._terms[position]))
         self._base_index += drop_count
+        self._update_first_indexes()
         self._applied_bytes -= _size_bytes(self._data[:drop_count])
         del self._terms[:drop_count], self._kinds[:drop_count], self._data[:drop_count]
 

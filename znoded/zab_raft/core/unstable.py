@@ -18,6 +18,8 @@ class Unstable:
         self.offset = offset
         self.entries: list[Entry] = []
         self.snapshot: Snapshot | None = None
+        #: Whether there are entries or a snapshot that no write has taken yet.
+        self.is_due = False
         self._writing_offset = offset
         self._writing_snapshot = False
 
@@ -27,6 +29,7 @@ class Unstable:
         position = first - self.offset
         if position > len(self.entries):
             raise InvariantBroken(f"entries from {first} leave a gap behind {self.offset + len(self.entries) - 1}")
+        self.is_due = True
         if position == len(self.entries):
             self.entries += entries
         elif position <= 0:
@@ -41,19 +44,20 @@ class Unstable:
         self.offset = self._writing_offset = snapshot.index + 1
         self.entries = []
         self.snapshot = snapshot
-        self._writing_snapshot = False
+        self._writing_snapshot, self.is_due = False, True
 
     def take_snapshot(self) -> Snapshot | None:
         """Return the snapshot that must be stored, or None if there is none or an earlier call returned it."""
         if self._writing_snapshot:
             return None
-        self._writing_snapshot = self.snapshot is not None
+        self._writing_snapshot, self.is_due = self.snapshot is not None, bool(self.entries)
         return self.snapshot
 
     def take_entries(self) -> list[Entry]:
         """Return the entries to write next, each only once. They replace the stored log from their first index on."""
         entries = self.entries[self._writing_offset - self.offset :]
         self._writing_offset += len(entries)
+        self.is_due = False
         return entries
 
     def stable_to(self, index: int, term: int) -> None:

@@ -35,7 +35,8 @@ class Driver:
         """Run one loop iteration now. One that `wake` has scheduled stays scheduled, or wake-ups would pile up."""
         if not self.failed:
             self.guarded(self._iterate)
-            self.waiters.poke()
+            if self.waiters.waiting:
+                self.waiters.poke()
 
     def wake(self) -> None:
         """Schedule one loop iteration, which handles everything that arrives until it runs."""

@@ -37,22 +37,16 @@ class Timings:
         self._leader_term = 0
         self._checkpoint_began_s = 0.0
 
-    def observe_ready(self, ready: Ready) -> None:
-        """Record a Ready's appended and committed entries, to measure commit latency."""
+    def appended(self, ready: Ready) -> None:
+        """Record when a Ready's entries were appended, and discard the ranges that they or its snapshot overwrite."""
         if ready.snapshot:
             self._appended.clear()
-        if ready.entries:
-            self._append(ready.entries[0].index, ready.entries[-1].index)
-        if ready.committed:
-            self._commit(ready.committed[-1].index)
+        if entries := ready.entries:
+            while self._appended and self._appended[-1][1] >= entries[0].index:
+                self._appended.pop()
+            self._appended.append((entries[0].index, entries[-1].index, self._monotonic_s()))
 
-    def _append(self, first_index: int, last_index: int) -> None:
-        """Record when a range of entries was appended, discarding the ranges that it overwrites."""
-        while self._appended and self._appended[-1][1] >= first_index:
-            self._appended.pop()
-        self._appended.append((first_index, last_index, self._monotonic_s()))
-
-    def _commit(self, index: int) -> None:
+    def committed(self, index: int) -> None:
         """Record for each entry up to `index` how long it took from being appended to being committed."""
         now_s = self._monotonic_s()
         while self._appended and self._appended[0][1] <= index:

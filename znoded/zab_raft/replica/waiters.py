@@ -15,14 +15,14 @@ class Waiters:
     def __init__(self, reactor: Reactor) -> None:
         self._reactor = reactor
         self._call_soon = call_soon_of(reactor)
-        self._waiting: dict[Deferred[None], Callable[[], bool]] = {}
+        self.waiting: dict[Deferred[None], Callable[[], bool]] = {}
 
     def until(self, condition: Callable[[], bool], timeout_s: float | None = None) -> Deferred[None]:
         """Return a Deferred that fires when the condition holds, or after the timeout."""
         if condition():
             return succeed(None)
         waiter: Deferred[None] = Deferred()
-        self._waiting[waiter] = condition
+        self.waiting[waiter] = condition
         if timeout_s is not None:
             timer = self._reactor.callLater(timeout_s, self._fire, waiter)
             waiter.addCallback(lambda _none: timer.cancel() if timer.active() else None)
@@ -30,14 +30,14 @@ class Waiters:
 
     def poke(self) -> None:
         """Schedule a check of all pending conditions. Call this after any change of state."""
-        if self._waiting:
+        if self.waiting:
             self._call_soon(self._check)
 
     def _check(self) -> None:
-        for waiter, condition in list(self._waiting.items()):
+        for waiter, condition in list(self.waiting.items()):
             if condition():
                 self._fire(waiter)
 
     def _fire(self, waiter: Deferred[None]) -> None:
-        if self._waiting.pop(waiter, None):
+        if self.waiting.pop(waiter, None):
             waiter.callback(None)

@@ -30,10 +30,10 @@ BUGS = by_name(
     Mutant(
         "acknowledged-before-it-is-durable",
         "zab_raft/replica/loop/ready_loop.py",
-        "        self._invariants.check_state()\n        for message in ready.messages:",
+        "        if ready.must_store:",
         "        for message in ready.messages_after_sync:\n"
         "            self._peers.send(message.to, RAFT, message)  # bypasses the replica's own invariants\n"
-        "        self._invariants.check_state()\n        for message in ready.messages:",
+        "        if ready.must_store:",
     ),
     Mutant(
         "the-last-entry-is-lost-at-a-restart",

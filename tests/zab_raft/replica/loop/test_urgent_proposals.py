@@ -20,8 +20,7 @@ def test_an_urgent_command_overtakes_writes_that_wait_and_a_full_tail(tmp_path: 
     cell.run(0.01)
     leadership = leader._running.node.raft.leadership
     assert leadership is not None
-    leadership._tail._max_bytes = 1
-    assert leadership._tail.full
+    leadership._tail._max_bytes, leadership._tail.full = 1, True
     assert leader.propose_ahead_of_reads([URGENT])
     for member in cell.running:
         member.log_thread.release()

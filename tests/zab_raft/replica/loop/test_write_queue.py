@@ -29,9 +29,7 @@ class Disk:
         entries = [Entry(index, term, EntryKind.COMMAND, b"")] if index else []
         installed = Snapshot(snapshot, term, Configuration.of((1,))) if snapshot else None
         end = (index or snapshot or 9, term)
-        self.writer.add(
-            Ready(self._numbers, HardState(term, vote, 0), end, True, installed, entries, (), (), (), (), ())
-        )
+        self.writer.add(Ready((), (), (), True, self._numbers, HardState(term, vote, 0), end, installed, entries))
         return self._numbers
 
     @property

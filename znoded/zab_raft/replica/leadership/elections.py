@@ -52,7 +52,6 @@ class Elections:
         self._fitness = fitness
         self._campaigns: list[IDelayedCall] = []
         self._notified_leader = (NOBODY, 0)
-        self._seen: object = None
 
     def term_started(self, node: Node, term: int) -> None:
         """Handle a term's first entry being applied. If this member leads that term, start accepting proposals."""
@@ -66,9 +65,7 @@ class Elections:
 
     def check_leader(self, node: Node) -> None:
         """Notify the replica's components and the application if the leader or the term has changed."""
-        if (state := node.election_state) == self._seen:
-            return
-        self._seen = state
+        node.raft.has_election_news = False
         self._events.log_changes(node)
         if (node.leader, node.term) == self._notified_leader:
             return

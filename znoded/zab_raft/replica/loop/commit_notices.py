@@ -33,7 +33,6 @@ class CommitNotices:
         self._forwarded_s: dict[int, float] = {}
         self._delayed: set[int] = set()
         self._is_in_period = False
-        self._committed = 0
         #: When all followers were last notified.
         self._notified_s = -inf
 
@@ -45,10 +44,6 @@ class CommitNotices:
 
     def schedule(self) -> None:
         """After a commit, choose the idle followers that are told of it later. Call before taking Raft's output."""
-        committed = self._node.raft.log.committed
-        if committed == self._committed:
-            return
-        self._committed = committed
         if self._is_in_period or not self._delays or len(self._node.progress) <= 1:
             return
         now_s = self._reactor.seconds()

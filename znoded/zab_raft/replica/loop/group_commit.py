@@ -53,17 +53,15 @@ class GroupCommit:
         self._suspension = Backoff(MIN_SUSPENSION_S, MAX_SUSPENSION_S)
         self._suspended_until_s = -inf
         self._committed_index = 0
-        self._distance = Distance(node, reactor.seconds)
+        self.distance = Distance(node, reactor.seconds)
 
     def should_propose(self, waiting: int, batch_clients: int) -> bool:
-        """Return whether to propose the `waiting` proposals now. Call this in every loop iteration.
+        """Return whether to propose the `waiting` proposals now. Call this whenever there are any, and after a commit.
 
         `batch_clients` is the number of distinct clients in the last batch. If there were many, the leader waits
         briefly for their next writes. Many writes from a single client cause no such wait.
         """
         node = self._node
-        if self._distance.timed_index:
-            self._distance.update()
         if not waiting and batch_clients < LARGE_BATCH_COMMANDS:
             if self._timer.is_holding:
                 self._timer.note(False)
@@ -78,13 +76,17 @@ class GroupCommit:
         self._timer.note(waiting > 0 and not is_ready)
         return is_ready
 
+    def stop(self) -> None:
+        """Note that this member no longer leads, and so holds nothing back."""
+        self._timer.note(False)
+
     def proposed(self) -> None:
         """Note that a batch was just proposed. Only a busy leader times it, so a lone write pays nothing for that."""
-        if not self._distance.timed_index and self._node.last_index - self._committed_index >= BUSY_ENTRIES:
-            self._distance.start()
+        if not self.distance.timed_index and self._node.last_index - self._committed_index >= BUSY_ENTRIES:
+            self.distance.start()
 
     def _is_batch_ready(self, node: Node, waiting: int, batch_clients: int) -> bool:
-        is_far = self._distance.is_far
+        is_far = self.distance.is_far
         if committed := node.committed_index - self._committed_index:
             self._committed_index += committed
             if node.leader == node.id and not is_far and self._seconds() >= self._suspended_until_s:

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from collections.abc import Iterable, Iterator
-from typing import cast
 
 from znoded.zab_raft.core.conf_change import after_change
 from znoded.zab_raft.core.errors import Reason, Refused
@@ -12,7 +11,7 @@ from znoded.zab_raft.core.node import Node
 from znoded.zab_raft.core.raft import Role
 from znoded.zab_raft.membership.changes import demotion, keeps_quorum
 from znoded.zab_raft.peers.peers import Peers
-from znoded.zab_raft.peers.wire import Change, Forward, FrameKind, FrameRecord
+from znoded.zab_raft.peers.wire import FORWARD, Change, Forward, FrameKind, FrameRecord
 from znoded.zab_raft.replica.driver import Driver
 from znoded.zab_raft.replica.loop.coalescing import DelayTimer
 from znoded.zab_raft.replica.loop.commit_notices import CommitNotices, Removal, RemovalNotice
@@ -67,6 +66,8 @@ class Proposals:
         self._leader = application.leader
         self._planner = application.planner
         self._group_commit = GroupCommit(driver.reactor, node, driver.wake, options.batch_delays, batch_delay)
+        self._distance = self._group_commit.distance
+        self._committed_index = 0
         self._batch_clients = 0  # how many clients the last batch came from
         self._change_waits = False
 
@@ -87,13 +88,18 @@ class Proposals:
         self.throttle.add_change(ChangeRequest(command))
         self._driver.wake()
 
-    def flush(self, node: Node) -> None:
-        """Forward new proposals to the leader. At the leader, pass the queued ones to Raft when a batch is ready."""
-        if self.own.unsent:
-            self._send_to_leader(node)
-        waiting = len(self.waiting)
+    def lead(self, node: Node) -> None:
+        """At the leader, pass the queued proposals to Raft when a batch is ready, and plan who is told of a commit."""
+        waiting, has_committed = len(self.waiting), node.raft.log.committed != self._committed_index
+        if self._distance.timed_index:
+            self._distance.update()
+        if not (waiting or has_committed):
+            return
         if self._group_commit.should_propose(waiting, self._batch_clients) or (waiting and self.can_resume(node)):
             self._propose(node)
+        if has_committed:
+            self._committed_index = node.raft.log.committed
+            self.notices.schedule()
 
     def release(self) -> None:
         """Release throttled writes, if applying entries has freed capacity for them."""
@@ -109,6 +115,7 @@ class Proposals:
         if node.role is not Role.LEADER:
             self.waiting.clear()
             self._change_waits = False
+            self._group_commit.stop()
         self.own.resend()
 
     def can_resume(self, node: Node) -> bool:
@@ -126,19 +133,20 @@ class Proposals:
             proposals = self._leader.stamped(record.commands)
         else:
             proposals = map(ChangeRequest, self._leader.stamped([record.command]))
-        if node.role is Role.LEADER and record.term == node.term:
+        if node.raft.leadership and record.term == node.raft.term:
             self.waiting.extend(proposals)
 
-    def _send_to_leader(self, node: Node) -> None:
+    def send_to_leader(self, node: Node) -> None:
         """Send new proposals to the leader. If that is this member, queue them once it has applied all earlier terms.
 
         Proposals that cannot be sent are resent after a reconnect.
         """
-        if self._members.leads:
-            self.waiting.extend(self.own.take())
-        elif node.role is not Role.LEADER and node.leader != NOBODY:
-            for kind, record in _frames(node.term, self.own.take()):
-                if not self._peers.send(node.leader, kind, record):
+        raft = node.raft
+        if raft.leadership:
+            self.waiting += self.own.take() if self._members.leads else ()
+        elif raft.leader != NOBODY:
+            for kind, record in _frames(raft.term, self.own.take()):
+                if not self._peers.send(raft.leader, kind, record):
                     return
 
     def _propose(self, node: Node) -> None:
@@ -225,7 +233,7 @@ def _first_commands(proposals: list[Proposal]) -> list[bytes]:
     first = first_within(proposals, BATCH_BYTES_LIMIT)
     if ChangeRequest in map(type, first):
         first = first[: list(map(type, first)).index(ChangeRequest)]
-    return cast("list[bytes]", first[:])
+    return first[:]  # type: ignore[return-value]
 
 
 def _frames(term: int, proposals: Iterable[Proposal]) -> Iterator[tuple[FrameKind, FrameRecord]]:
@@ -238,5 +246,5 @@ def _frames(term: int, proposals: Iterable[Proposal]) -> Iterator[tuple[FrameKin
             del rest[0]
         else:
             commands = _first_commands(rest)
-            yield FrameKind.FORWARD, Forward(term, commands)
+            yield FORWARD, Forward(term, commands)
             del rest[: len(commands)]

@@ -14,7 +14,8 @@ class ReadBarrier:
     """Batches the reads of one loop iteration into a single read index request to the Raft core."""
 
     def __init__(self) -> None:
-        self._collected: list[ReadCallback] = []
+        #: The reads that wait for `request_index`.
+        self.collected: list[ReadCallback] = []
         self._to_retry: list[ReadCallback] = []
         self._in_flight: dict[int, list[ReadCallback]] = {}
         self._count = 0
@@ -25,14 +26,12 @@ class ReadBarrier:
 
         With `can_wait`, the read may wait for the leader's next heartbeat instead of causing extra messages.
         """
-        self._can_wait = can_wait and not self._collected
-        self._collected.append(then)
+        self._can_wait = can_wait and not self.collected
+        self.collected.append(then)
 
     def request_index(self, node: Node) -> None:
         """Request one read index for all reads collected since the last call."""
-        if not self._collected:
-            return
-        reads, self._collected = self._collected, []
+        reads, self.collected = self.collected, []
         self._count += 1
         try:
             node.read_index(self._count, self._can_wait)
@@ -54,13 +53,13 @@ class ReadBarrier:
     def tick(self) -> None:
         """Requeue failed reads for the next read index request."""
         self._can_wait &= not self._to_retry
-        self._collected += self._to_retry
+        self.collected += self._to_retry
         self._to_retry = []
 
     def fail_all(self) -> None:
         """Fail every pending read, at shutdown."""
-        waiting = [*self._in_flight.values(), self._to_retry, self._collected]
-        self._in_flight, self._to_retry, self._collected = {}, [], []
+        waiting = [*self._in_flight.values(), self._to_retry, self.collected]
+        self._in_flight, self._to_retry, self.collected = {}, [], []
         for reads in waiting:
             _notify(reads, False)
 

@@ -1,7 +1,7 @@
-"""The loop that passes each Ready of the Raft core to the disk, the other members and the state machine.
+"""The loop that passes the output of the Raft core to the disk, the other members and the state machine.
 
-A proposal is forwarded to the leader, whose Raft core appends it. One Ready then has the entry written to the log and
-sent to the other members. A later Ready reports it as committed, and the state machine applies it.
+A proposal is forwarded to the leader, whose Raft core appends it. The entry is sent to the other members, and a Ready
+has it written to the log. A later Ready reports it as committed, and the state machine applies it.
 All input of one reactor iteration is stepped into the core first, so that its output is handled as one batch.
 """
 
@@ -63,24 +63,30 @@ class ReadyLoop:
         self._seconds = driver.reactor.seconds
 
     def run_once(self) -> None:
-        node, proposals = self._node, self._proposals
-        self._elections.check_leader(node)
-        proposals.flush(node)
-        if node.raft.leadership:
-            proposals.notices.schedule()
-        self._reads.request_index(node)
-        self._process_readies(node)
-        if node.raft.log.applied < node.raft.log.committed:
+        node, raft, proposals = self._node, self._node.raft, self._proposals
+        if raft.has_election_news:
+            self._elections.check_leader(node)
+        if proposals.own.unsent:
+            proposals.send_to_leader(node)
+        if raft.leadership:
+            proposals.lead(node)
+        if self._reads.collected:
+            self._reads.request_index(node)
+        self._process_output(node)
+        if raft.log.applied < raft.log.committed:
             self._log_reads.read_unapplied()
-        if (leadership := node.raft.leadership) and leadership.entries_wanted:
+        if (leadership := raft.leadership) and leadership.entries_wanted:
             self._log_reads.read_for_followers(leadership)
-        if proposals.waiting and proposals.can_resume(node):
+        if raft.has_election_news or (proposals.waiting and proposals.can_resume(node)):
             self._driver.wake()
-        self._elections.check_leader(node)
 
-    def _process_readies(self, node: Node) -> None:
+    def _process_output(self, node: Node) -> None:
         end_s = self._seconds() + MAX_ITERATION_S
         for _ in range(MAX_READIES_PER_ITERATION):
+            if not self._driver.failed and (messages := node.take_messages()):
+                self._invariants.check_state()
+                for message in messages:
+                    self._send(message)
             if self._driver.failed or not (ready := node.ready(self._applier.admit)):
                 return
             self._process(node, ready)
@@ -92,15 +98,13 @@ class ReadyLoop:
 
     def _process(self, node: Node, ready: Ready) -> None:
         self._invariants.check_state()
-        for message in ready.messages:
-            self._send(message)
         if ready.must_store:
+            self._timings.appended(ready)
+            if len(ready.entries) >= LARGE_BATCH_COMMANDS:
+                self._driver.call_soon(self._applier.work_ahead)  # deferred, so that the log thread starts first
             self._log.queue.add(ready)
-        if ready.must_store or ready.committed:
-            self._timings.observe_ready(ready)
-        if len(ready.entries) >= LARGE_BATCH_COMMANDS:
-            self._driver.call_soon(self._applier.work_ahead)  # deferred, so that the log thread starts writing first
         if ready.committed:
+            self._timings.committed(ready.committed[-1].index)
             self._applier.apply(node, ready.committed)
         if ready.reads:
             self._reads.confirmed(ready.reads)
