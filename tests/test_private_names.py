@@ -50,6 +50,7 @@ PRIVATE_NAMES = {
         "_justStopped",
         "_newTimedCalls",
         "_pendingTimedCalls",
+        "_started",
     },
     "twisted.internet.epollreactor": {"_poller", "_selectables"},
     "twisted.internet.posixbase": {"_disconnectSelectable", "_doReadOrWrite"},

@@ -68,3 +68,25 @@ def test_a_reader_that_ends_or_fails_is_disconnected(reactor, read, lost, errors
         reactor.doIteration(1)
         assert (reader.lost, reader in reactor.getReaders()) == (lost, not lost)
     assert sum("log_failure" in event for event in events) == errors
+
+
+def test_calls_from_threads_run_in_order_and_before_due_timers(reactor):
+    ran = []
+    reactor.call_soon(lambda: ran.append("soon"))
+    reactor.callLater(0, ran.append, "timer")
+    reactor.callFromThread(lambda: reactor.callFromThread(ran.append, "next iteration"))
+    reactor.callFromThread(lambda *, name: ran.append(name), name="thread")
+    reactor.runUntilCurrent()
+    assert ran == ["thread", "timer", "soon"]
+    reactor.doIteration(None)  # returns, since the reactor was woken
+    reactor.runUntilCurrent()
+    assert ran[3:] == ["next iteration"]
+
+
+@pytest.mark.parametrize("schedule", ["call_soon", "callFromThread"])
+def test_a_queued_call_that_raises_is_logged_and_the_later_ones_run(reactor, schedule):
+    getattr(reactor, schedule)(lambda: 1 / 0)
+    getattr(reactor, schedule)(reactor.stop)
+    with capturedLogs() as events:
+        reactor.run(installSignalHandlers=False)
+    assert [event["log_failure"].type for event in events if "log_failure" in event] == [ZeroDivisionError]

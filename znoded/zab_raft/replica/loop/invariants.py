@@ -1,4 +1,4 @@
-"""Safety checks on the Raft core's state and outgoing messages. They are always on, and run for every Ready."""
+"""Safety checks on the Raft core's state and outgoing messages. They are always on, and precede all output."""
 
 from __future__ import annotations
 
