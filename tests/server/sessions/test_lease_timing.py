@@ -7,7 +7,7 @@ from tests.server.sessions.process import LONG_LEASE_MS, START_MS, Connection, P
 from znoded.common.session_reports import Activity
 from znoded.server.sessions.leases import MAX_OUTSTANDING
 from znoded.server.sessions.live import SessionTracker
-from znoded.server.sessions.reports import report_interval_ms
+from znoded.server.sessions.reports import MIN_REPORT_MS, report_interval_ms
 
 
 @pytest.fixture
@@ -127,6 +127,30 @@ def test_a_report_is_repeated_until_a_later_read_is_confirmed_or_its_timeout_has
     process.confirm()
     process.leases.report_again()
     assert process.reports() == [{1}, {2, 3, 4}, {2, 5}, set(), set()]
+
+
+def test_a_read_needs_no_report_of_a_session_that_was_just_reported(process):
+    def read_by(*session_ids, after_ms=0):
+        process.wait(after_ms)
+        process.sessions.unreported.update(session_ids)
+        process.leases.report_before_reads()
+        return process.reports()
+
+    assert read_by(1, 2) == [{1, 2}]
+    assert read_by(1, after_ms=MIN_REPORT_MS - 1) == [{1, 2}]
+    assert read_by(2, after_ms=1) == [{1, 2}, {1, 2}], "the skipped contact is not forgotten"
+    assert read_by(3)[2:] == [{3}]
+    assert read_by(1)[3:] == [{1}], "only the last report counts"
+    read_by(1)
+    process.leases.report_last()
+    assert process.reports()[4:] == [{1}, set()]
+
+
+def test_the_margin_covers_a_read_that_was_never_reported():
+    leader = SessionTracker(tick_ms=100, now_ms=0)
+    leader.add(1, 200, 0, attach=0)
+    leader.receive_report(Activity([1], sender=5, sent_ms=9_000), 1_000)
+    assert not leader.has_due(1_000 + MIN_REPORT_MS + 200)
 
 
 def test_reports_carry_the_id_and_the_clock_of_their_process(process):

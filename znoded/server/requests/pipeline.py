@@ -133,7 +133,9 @@ class Pipeline:
         #: Holds reads until the leader has confirmed them; None at a standalone server.
         self.gate: ReadGate | None = None
         if not backend.standalone:
-            self.gate = ReadGate(reactor, self.serve, backend.confirm_reads, leases.report, state.config.batch_delays)
+            self.gate = ReadGate(
+                reactor, self.serve, backend.confirm_reads, leases.report_before_reads, state.config.batch_delays
+            )
         self._tree = state.tree
         self._stats = state.stats
         self._load = state.load

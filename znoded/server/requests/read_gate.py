@@ -3,8 +3,8 @@
 One read-index request to the leader (a "round") confirms many reads. While one round is in flight, the next collects
 reads. Input that follows a held read is held too, so that a connection's requests keep their order.
 
-The active sessions are reported to the leader before each round, so that it restarts their timeouts. A client that gets
-a reply, such as a lock holder, can thus rely on a full session timeout from when it sent the request.
+Before each round, the leader is told of the active sessions, unless it just was, so that it restarts their timeouts. A
+client that gets a reply, such as a lock holder, can rely on a full session timeout from when it sent the request.
 """
 
 from __future__ import annotations

@@ -143,6 +143,9 @@ class Leases:
         #: How many connections were closed because their lease had lapsed.
         self.lapsed_count = 0
         self._round = self._outstanding = 0
+        #: The sessions in the last report, and when it was sent.
+        self._reported: set[int] = set()
+        self._reported_ms = 0
         #: By id, the reported but unconfirmed sessions: the first round that confirms each, and the report's time.
         self._unconfirmed: dict[int, tuple[int, int]] = {}
         self._waiting_since_ms: int | None = None
@@ -167,6 +170,14 @@ class Leases:
         """Tell the leader which sessions were active here since the last report, so that it does not expire them."""
         if self._unreported and not self._backend.leads:
             self._send_report(self._take_unreported())
+
+    def report_before_reads(self) -> None:
+        """Report the active sessions, unless all were in a report that has only just been sent.
+
+        Their reads then count as pings do: the next report has them, and if none comes, the leader adds its margin.
+        """
+        if self._clock_ms() >= self._reported_ms + MIN_REPORT_MS or not self._unreported.issubset(self._reported):
+            self.report()
 
     def report_last(self) -> None:
         """At shutdown, send the last report, which restarts the active sessions' timeouts. Answer nothing after it."""
@@ -212,7 +223,7 @@ class Leases:
         return taken
 
     def _send_report(self, session_ids: Collection[int]) -> None:
-        now_ms = self._clock_ms()
+        self._reported, self._reported_ms = set(session_ids), (now_ms := self._clock_ms())
         report = Activity(session_ids, self._id, now_ms, self.orphans.to_report(now_ms), self.has_backlog())
         self._backend.send_to_leader(report.encode())
 
