@@ -160,6 +160,15 @@ def test_reports_leave_in_one_send_before_whatever_follows(then):
     control.send.assert_called_once_with(b"".join(frames))
 
 
+@pytest.mark.parametrize("closed", ["entries", "control"])
+def test_nothing_is_sent_once_either_connection_is_closing(closed):
+    entries, control = Mock(closing=closed == "entries"), Mock(closing=closed == "control")
+    lanes = Lanes(Clock(), entries, Overtaking(1), Mock()).start(control)
+    frames = (FrameKind.RAFT, BEAT), (FrameKind.FORWARD, FORWARD), (FrameKind.TELL, b"report")
+    assert not any(lanes.send(encode_frame(*each)) for each in frames)
+    assert entries.send.call_count == control.send.call_count == 0
+
+
 def test_a_receipt_is_sent_at_once_or_at_the_end_of_a_pause_and_an_idle_link_has_no_timer():
     clock, connection = Clock(), Mock()
     receipts = Receipts(clock, connection, 1)

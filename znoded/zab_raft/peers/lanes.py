@@ -34,11 +34,10 @@ from znoded.zab_raft.peers.levels import Versions
 from znoded.zab_raft.peers.liveness import silence_s
 from znoded.zab_raft.peers.wire import FrameKind
 
-#: The kinds of report that may be buffered until the next frame. Session reports are sent at once, because they wake
-#: the leader for the read that follows.
-REPORT_KINDS = frozenset({FrameKind.REPORT, FrameKind.MEMORY, FrameKind.CONFIGURED})
+#: The kinds of report that may be buffered until the next frame.
+REPORT_KINDS = frozenset({FrameKind.REPORT, FrameKind.MEMORY, FrameKind.CONFIGURED, FrameKind.TELL})
 #: The frame kinds that use the control connection, besides Raft messages other than appends.
-CONTROL_KINDS = REPORT_KINDS | {FrameKind.TELL, FrameKind.TRANSFER}
+CONTROL_KINDS = REPORT_KINDS | {FrameKind.TRANSFER}
 #: The size limit of each connection's send queue, and of the queue of held-back control frames.
 QUEUE_BYTES_LIMIT = 32 << 20
 #: Reports are buffered up to this size, so that they still fit into one small packet.

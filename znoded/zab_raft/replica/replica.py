@@ -535,6 +535,7 @@ class Replica:
 
     def send_to_leader(self, payload: bytes) -> None:
         """Send the leader, if there is one, a report of the sessions that were active at this member."""
+        self._driver.wake()  # first, so that a read which follows leaves in the same packet
         self.bus.send(FrameKind.TELL, payload)
 
     def send_to_members(self, payload: bytes) -> None:
