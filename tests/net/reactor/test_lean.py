@@ -86,7 +86,7 @@ def test_calls_from_threads_run_in_order_and_before_due_timers(reactor):
 @pytest.mark.parametrize("schedule", ["call_soon", "callFromThread"])
 def test_a_queued_call_that_raises_is_logged_and_the_later_ones_run(reactor, schedule):
     getattr(reactor, schedule)(lambda: 1 / 0)
-    getattr(reactor, schedule)(reactor.stop)
+    getattr(reactor, schedule)(lambda: reactor.callLater(0, reactor.stop))
     with capturedLogs() as events:
         reactor.run(installSignalHandlers=False)
     assert [event["log_failure"].type for event in events if "log_failure" in event] == [ZeroDivisionError]
