@@ -31,7 +31,7 @@ from znoded.zab_raft.storage.files import Files
 
 log = Logger()
 
-TICK_S = 0.5
+TICK_S = 1.0
 RETRY_S = 3.0
 #: After this long without a leader, a member whose file differs from the membership logs why it is not applied.
 NO_LEADER_S = 5.0

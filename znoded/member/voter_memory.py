@@ -12,7 +12,7 @@ from znoded.tree.tree import Tree
 from znoded.zab_raft.peers.wire import FrameKind
 from znoded.zab_raft.replica.replica import Replica
 
-REPORT_INTERVAL_S = 0.5
+REPORT_INTERVAL_S = 1.0
 _REPORT_BYTES = 7
 #: A voter that does not limit the tree yet starts to do so once the tree fits in this fraction of its capacity.
 ENTRY_SHARE = 0.9
