@@ -137,13 +137,13 @@ def test_a_read_needs_no_report_of_a_session_that_was_just_reported(process):
         return process.reports()
 
     assert read_by(1, 2) == [{1, 2}]
-    assert read_by(1, after_ms=MIN_REPORT_MS - 1) == [{1, 2}]
-    assert read_by(2, after_ms=1) == [{1, 2}, {1, 2}], "the skipped contact is not forgotten"
-    assert read_by(3)[2:] == [{3}]
-    assert read_by(1)[3:] == [{1}], "only the last report counts"
-    read_by(1)
+    assert read_by(1, after_ms=MIN_REPORT_MS - 1) == []
+    assert read_by(2, after_ms=1) == [{1, 2}], "the skipped contact is not forgotten"
+    assert read_by(3) == [{3}]
+    assert read_by(1) == [{1}], "only the last report counts"
+    assert read_by(1) == []
     process.leases.report_last()
-    assert process.reports()[4:] == [{1}, set()]
+    assert process.reports() == [{1}, set()]
 
 
 def test_the_margin_covers_a_read_that_was_never_reported():
@@ -236,7 +236,9 @@ def test_the_shortest_lease_sets_the_timer_in_whichever_order_clients_came(proce
     process.wait(500)
     process.confirm()
     process.leases.renew(is_regular=True)
-    assert (min(call.getTime() for call in process.clock.calls), process.heartbeat_reads) == (2.5, [])
+    assert process.heartbeat_reads == []
+    process.wait(2_500)
+    assert [each.aborts_ms for each in process.connections] == [[], [2_500], []]
 
 
 def test_a_timer_that_a_pause_made_late_judges_a_silence_by_the_present_time(process):

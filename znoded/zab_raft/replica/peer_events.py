@@ -28,7 +28,7 @@ class PeerEvents:
             return
         node = running.node
         if kind is RAFT:
-            if type(record) is AppendRequest and record.term == node.term and running.backpressure.refuses_entries:
+            if type(record) is AppendRequest and running.backpressure.refuses_entries and record.term == node.term:
                 return  # drop it; the leader retries with each heartbeat
             self._driver.guarded(node.step, record)
         elif kind is FrameKind.LINEAGE and isinstance(record, bytes):

@@ -100,7 +100,8 @@ class Applier:
         self._checkpointer.on_applied()
         if self._checkpointer.is_behind:
             self._proposals.throttle.pace()
-        self._proposals.release()
+        if self._proposals.throttle.count:
+            self._proposals.release()
 
     def _apply_commands(self, node: Node, first_index: int, commands: list[bytes]) -> None:
         if commands:

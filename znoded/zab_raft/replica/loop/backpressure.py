@@ -85,12 +85,12 @@ class Backpressure:
 
         It never does while the quorum needs it, or if it has no committed entries to checkpoint.
         """
-        node = self._node
+        node, checkpointer = self._node, self._checkpointer
         stored = node.raft.log.stored
         return (
             (
                 stored.backlog_bytes >= self._limit_bytes
-                or self._checkpointer.unstored_bytes >= self._unstored_limit_bytes
+                or (checkpointer.is_behind and checkpointer.unstored_bytes >= self._unstored_limit_bytes)
             )
             and node.committed_index > stored.snapshot.index
             and node.leader not in (NOBODY, node.id)

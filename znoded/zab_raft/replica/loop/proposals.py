@@ -103,7 +103,7 @@ class Proposals:
 
     def release(self) -> None:
         """Release throttled writes, if applying entries has freed capacity for them."""
-        if self.throttle.count and self.throttle.release():
+        if self.throttle.release():
             self._driver.wake()
 
     def add_first(self, commands: list[bytes]) -> None:
@@ -187,7 +187,7 @@ class Proposals:
         commands = _first_commands(first)
         node.propose(commands)
         if len(node.progress) > 1:  # a sole voter waits for no clients
-            self._batch_clients = self._leader.count_clients(commands)
+            self._batch_clients = self._leader.count_clients(commands) if len(commands) > 1 else 1
             self._group_commit.proposed()
         del self.waiting[: len(commands)]
 
