@@ -58,7 +58,7 @@ class Level(IntEnum):
     ACCESS = 7
     #: znoded 0.11: a znode that the HTTP API creates without an ACL inherits its parent's; a used-up sequence counter
     #: gives its last number to one ephemeral child at a time; a lock's persistent child does not cancel its lock-delay;
-    #: the history records why a session ended.
+    #: the history records why a session ended; the leader gives a session's report a grace.
     INHERITED_ACLS = 8
 
 

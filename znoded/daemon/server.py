@@ -106,6 +106,7 @@ class Server(Generic[BackendT]):
             connections=state.admission,
             orphans=Orphans(state.sessions, server_of(next_attach(0, *owner))),
             has_backlog=lambda: availability.has_storm or backlog.exists(),
+            level=lambda: state.tree.level,
         )
         self.feed, self.survey = feed, feed.survey
         self.survey.on(recording.TOPIC, state.load.answer)

@@ -16,6 +16,9 @@ REPORT_LINK = "proxy/report_link.py"
 MUTANTS = [
     Mutant("lease-is-the-whole-timeout", LEASES, "timeout_ms // 2", "timeout_ms"),
     Mutant("lease-counts-from-the-answer", LEASES, "max(self.confirmed_ms, sent_ms)", "self._clock_ms()"),
+    Mutant("reports-have-no-grace", LIVE, "(REPORT_GRACE_MS if self.reporter else 0)", "0"),
+    Mutant("grace-is-expected-of-any-leader", LEASES, " and self._level() >= _GRACE_LEVEL", ""),
+    Mutant("grace-covers-any-session", LEASES, " and self._unreported.issubset(self._reported)", ""),
     Mutant("failed-read-renews-leases", LEASES, "if is_confirmed:", "if True:"),
     Mutant("lapsed-lease-is-renewed", LEASES, "self.enforce()  #", "pass  #"),
     Mutant("old-reports-are-repeated-for-ever", LEASES, "del self._unconfirmed[session_id]", "pass"),

@@ -119,6 +119,7 @@ LEASES = Target(
         "tests/server/test_handshake.py",
         "tests/server/sessions/test_live.py",
         "tests/server/sessions/test_leases.py",
+        "tests/server/sessions/test_lease_timing.py",
         "tests/server/sessions/test_outages.py",
         "tests/server/sessions/test_reconnect_storm.py",
         "tests/server/sessions/test_unread_sockets.py",

@@ -87,6 +87,7 @@ class Process:
             connections=self.connections,
             orphans=self.orphans,
             has_backlog=lambda: self.has_backlog,
+            level=lambda: self.tree.level,
         )
         self.clients = LastClients(
             reactor=self.clock,

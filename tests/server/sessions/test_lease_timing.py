@@ -4,10 +4,11 @@ import pytest
 from twisted.logger import capturedLogs, formatEvent
 
 from tests.server.sessions.process import LONG_LEASE_MS, START_MS, Connection, Process
+from znoded.common.feature_level import Level
 from znoded.common.session_reports import Activity
 from znoded.server.sessions.leases import MAX_OUTSTANDING
 from znoded.server.sessions.live import SessionTracker
-from znoded.server.sessions.reports import MIN_REPORT_MS, report_interval_ms
+from znoded.server.sessions.reports import REPORT_GRACE_MS, report_interval_ms
 
 
 @pytest.fixture
@@ -136,8 +137,10 @@ def test_a_read_needs_no_report_of_a_session_that_was_just_reported(process):
         process.leases.report_before_reads()
         return process.reports()
 
+    assert [read_by(1), read_by(1)] == [[{1}], [{1}]], "the leader may be of a release that gives no grace"
+    process.tree.level = Level.INHERITED_ACLS
     assert read_by(1, 2) == [{1, 2}]
-    assert read_by(1, after_ms=MIN_REPORT_MS - 1) == []
+    assert read_by(1, after_ms=REPORT_GRACE_MS // 2 - 1) == []
     assert read_by(2, after_ms=1) == [{1, 2}], "the skipped contact is not forgotten"
     assert read_by(3) == [{3}]
     assert read_by(1) == [{1}], "only the last report counts"
@@ -146,11 +149,11 @@ def test_a_read_needs_no_report_of_a_session_that_was_just_reported(process):
     assert process.reports() == [{1}, set()]
 
 
-def test_the_margin_covers_a_read_that_was_never_reported():
+def test_a_reported_session_has_a_grace_and_one_that_the_leader_serves_has_none():
     leader = SessionTracker(tick_ms=100, now_ms=0)
-    leader.add(1, 200, 0, attach=0)
+    reported, own = leader.add(1, 200, 0, attach=0), leader.add(2, 200, 1_000, attach=0)
     leader.receive_report(Activity([1], sender=5, sent_ms=9_000), 1_000)
-    assert not leader.has_due(1_000 + MIN_REPORT_MS + 200)
+    assert (reported.silent_since_ms, own.silent_since_ms) == (1_000 + REPORT_GRACE_MS, 1_000)
 
 
 def test_reports_carry_the_id_and_the_clock_of_their_process(process):

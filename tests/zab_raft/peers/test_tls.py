@@ -72,7 +72,7 @@ def test_frames_leave_without_the_reactor(loop: Loop, member: Make, tmp_path: Pa
         if isinstance(reader, Server):
             sockets.register(reader.getHandle(), select.POLLIN)
     assert not sockets.poll(0)
-    assert first.peers.send(2, FrameKind.TELL, b"alive")
+    assert first.peers.send(2, FrameKind.TRANSFER, b"")
     assert sockets.poll(30_000)
     loop.run_until(lambda: second.handler.frames)
 

@@ -27,6 +27,7 @@ from typing import Any
 from twisted.internet.interfaces import IDelayedCall
 from twisted.logger import Logger
 
+from znoded.common.feature_level import Level
 from znoded.common.session_reports import Activity
 from znoded.jute.ops import Op
 from znoded.net.rate_limited_log import RateLimitedLog
@@ -35,7 +36,7 @@ from znoded.server.backend import Backend, Uplink
 from znoded.server.connection import ClientConnection
 from znoded.server.sessions.live import LiveSession, SessionTracker
 from znoded.server.sessions.orphans import Orphans
-from znoded.server.sessions.reports import END_OF_TIME_MS, MIN_REPORT_MS, SERVER_BITS
+from znoded.server.sessions.reports import END_OF_TIME_MS, MIN_REPORT_MS, REPORT_GRACE_MS, SERVER_BITS
 
 #: Sessions whose silence deadlines fall in the same slot of this length share a timer.
 SLOT_MS = 50
@@ -97,6 +98,7 @@ MAX_OUTSTANDING = 64
 CROSSING_MS = 1_000
 LOG_LINES_PER_MINUTE = 10
 _NEVER = sys.maxsize
+_GRACE_LEVEL = Level.INHERITED_ACLS
 
 log = Logger()
 
@@ -120,15 +122,18 @@ class Leases:
         connections: Iterable[ClientConnection],
         orphans: Orphans,
         has_backlog: Callable[[], bool],
+        level: Callable[[], int],
     ) -> None:
         """`sessions` has the active sessions to report. `connections` must allow closing one during iteration.
 
         Reports also carry the `orphans`, and whether new clients wait at this process, as `has_backlog()` tells.
+        `level()` is the cluster's feature level.
         """
         self._reactor = reactor
         self._clock_ms = clock_ms
         self._backend = backend
         self._uplink = uplink
+        self._level = level
         self.orphans, self.has_backlog = orphans, has_backlog
         self._id = SystemRandom().randrange(1, 1 << 63 - SERVER_BITS) << SERVER_BITS | orphans.server_id
         self._unreported = sessions.unreported
@@ -172,11 +177,12 @@ class Leases:
             self._send_report(self._take_unreported())
 
     def report_before_reads(self) -> None:
-        """Report the active sessions, unless all were in a report that has only just been sent.
+        """Report the active sessions, unless all were in a report whose grace at the leader covers these reads.
 
-        Their reads then count as pings do: the next report has them, and if none comes, the leader adds its margin.
+        Only half of the grace is used, since clocks differ. A leader of release 0.10 gives none.
         """
-        if self._clock_ms() >= self._reported_ms + MIN_REPORT_MS or not self._unreported.issubset(self._reported):
+        is_in_grace = self._clock_ms() < self._reported_ms + REPORT_GRACE_MS // 2
+        if not (is_in_grace and self._unreported.issubset(self._reported) and self._level() >= _GRACE_LEVEL):
             self.report()
 
     def report_last(self) -> None:

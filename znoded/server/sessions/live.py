@@ -14,7 +14,7 @@ from weakref import WeakValueDictionary
 from znoded.common.addresses import Address
 from znoded.common.session_reports import Activity, ClientReport
 from znoded.server.sessions.hold import ExpiryHold
-from znoded.server.sessions.reports import END_OF_TIME_MS, report_interval_ms, server_of
+from znoded.server.sessions.reports import END_OF_TIME_MS, REPORT_GRACE_MS, report_interval_ms, server_of
 from znoded.tree.history.endings import ending_in
 
 if TYPE_CHECKING:
@@ -91,8 +91,8 @@ class LiveSession:
 
     @property
     def silent_since_ms(self) -> int:
-        """The start of this session's timeout: the last contact with its client, or the end of a later outage."""
-        return max(self.contact_ms, self.restarted_ms)
+        """The start of its timeout: the last contact, with a grace if it was reported, or the end of a later outage."""
+        return max(self.contact_ms + (REPORT_GRACE_MS if self.reporter else 0), self.restarted_ms)
 
     @property
     def server_id(self) -> int:

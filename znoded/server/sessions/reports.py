@@ -9,6 +9,8 @@ from znoded.tree.sessions import MARK_BITS, MEMBER_BITS
 REPORTS_PER_TICK = 8
 #: The minimum interval between regular reports, however short a tick is.
 MIN_REPORT_MS = 25
+#: The leader counts a session as active for this long after a report of it, so that not every read needs one.
+REPORT_GRACE_MS = 20
 END_OF_TIME_MS = 1 << 55
 #: The low bits of an attach, and of a report's sender, identify a process.
 SERVER_BITS = MEMBER_BITS + MARK_BITS
