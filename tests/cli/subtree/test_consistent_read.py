@@ -114,7 +114,10 @@ def test_no_dump_has_a_later_change_without_an_earlier_one(zookeeper, op, path, 
 
 
 def test_a_counter_is_not_behind_a_child_that_came_after_the_parent_was_read(zookeeper):
-    zookeeper.server.before(Op.GET_CHILDREN2, lambda: zookeeper.client.create("/bank/a/", sequence=True), skip=1)
+    def add_child():
+        zookeeper.client.create("/bank/a/", sequence=True)
+
+    zookeeper.server.before(Op.GET_CHILDREN2, add_child, containing="/bank/a")
     znodes = zookeeper.znoded.json("dump", "/bank")["znodes"]
     assert [each["next_sequence"] for each in znodes if each["path"] == "/bank/a"] == [2]
 
