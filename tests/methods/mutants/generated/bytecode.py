@@ -78,5 +78,6 @@ def with_probes(source, file, offset):
         if isinstance(node, ast.If) and not node.orelse:
             node.orelse = [probe(node, is_else=True)]
     if file == "znoded/__init__.py":
-        tree.body += ast.parse(_MAP_PROBES).body
+        first_function = next(place for place, each in enumerate(tree.body) if isinstance(each, FUNCTIONS))
+        tree.body[first_function:first_function] = ast.parse(_MAP_PROBES).body  # the module may call its functions
     return compile(tree, ROOT / file, "exec"), numbers
