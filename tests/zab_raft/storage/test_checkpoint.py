@@ -6,6 +6,7 @@ import os
 import threading
 import tracemalloc
 from pathlib import Path
+from unittest.mock import Mock
 
 import lmdb
 import pytest
@@ -68,6 +69,26 @@ def test_keys_longer_than_lmdb_takes_are_kept(tmp_path: Path, key_bytes: int) ->
     store.write({b"nodes": {key: b"4", key + b"x": None}}, 2, 1)
     store.close()
     assert table(Checkpoint(str(tmp_path)), b"nodes") == {key: b"4", b"/short": b"3"}
+
+
+@pytest.mark.parametrize(
+    ("error", "value"), [(lmdb.DiskError, b"1"), (OSError, b"1"), (lmdb.CorruptedError, None)], ids=str
+)
+def test_a_failed_write_leaves_the_values_readable_unless_it_found_damage(tmp_path, monkeypatch, error, value):
+    store = Checkpoint(str(tmp_path))
+    store.write({b"nodes": {b"/a": b"1"}}, 1, 1)
+    monkeypatch.setattr(checkpoint_module, "_put", Mock(side_effect=error("it failed")))
+    for _ in range(2):
+        with pytest.raises(CheckpointFailed):
+            store.write({b"nodes": {b"/a": b"2"}}, 2, 1)
+        assert store.get(b"nodes", b"/a") == value
+
+
+def test_nothing_is_read_once_lmdb_is_unusable(tmp_path, monkeypatch):
+    store = Checkpoint(str(tmp_path))
+    store.write({b"nodes": {b"/a": b"1"}}, 1, 1)
+    monkeypatch.setattr(store, "_environment", Mock(begin=Mock(side_effect=lmdb.PanicError)))
+    assert store.get(b"nodes", b"/a") is None
 
 
 def test_a_value_can_be_had_at_any_time(tmp_path: Path) -> None:

@@ -202,15 +202,15 @@ class Checkpoint:
     def get(self, table: bytes, key: bytes, part: slice = WHOLE) -> bytes | None:
         """Return the slice `part` of the value stored under `key`, or None. Safe in any thread, even during a write.
 
-        Keys over KEY_BYTES_LIMIT are not found. Nor is any key while the checkpoint is closed, or between a failed
-        write and the next one.
+        Keys over KEY_BYTES_LIMIT are not found, nor is any key while the checkpoint is closed. After a failed write, as
+        on a full disk, the last transaction is read, unless the write found damage or left LMDB unusable.
         """
-        with self._map_lock:
-            if not self._is_usable or table not in self._tables:
-                return None
-            with self._environment.begin(buffers=True) as transaction:
-                value: memoryview | None = transaction.get(key, db=self._tables[table])
-                return None if value is None else bytes(value[part])
+        with self._map_lock, suppress(lmdb.PanicError):
+            if table in self._tables and not (self._was_overwritten or (self._needs_reopening and self.damage)):
+                with self._environment.begin(buffers=True) as transaction:
+                    value: memoryview | None = transaction.get(key, db=self._tables[table])
+                    return None if value is None else bytes(value[part])
+        return None
 
     def backup(self, path: str) -> None:
         """Copy the checkpoint durably into the directory `path`, creating it if necessary. Writes block meanwhile.
