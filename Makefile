@@ -68,7 +68,7 @@ help: ## list these targets
 run: $(VENV)/installed ## run one member: clients on localhost:2181, admin on 127.0.0.1:8080, data in ./znoded-data; ARGS="--client :2181" serves other machines
 	$(BIN)/twistd --nodaemon --pidfile= znoded $(ARGS)
 
-# tests/support/tiers/tiers.toml says which tests a --tier has.
+# The marker `tier` says which tests a --tier has: see CONTRIBUTING.md.
 test: $(VENV)/installed-test ## run the tests for every change; they need only Python
 	$(PYTEST) --tier=test
 

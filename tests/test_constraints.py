@@ -23,6 +23,7 @@ def declared(without=()):
     return [Requirement(line) for text in (SETUP["options"]["install_requires"], *extras) for line in text.split()]
 
 
+@pytest.mark.tier("ci")
 @pytest.mark.parametrize("python", PYTHONS)
 def test_all_that_users_install_is_pinned_within_its_bounds(python):
     """A library's own requirements are known only if its pinned version is installed, as it is in CI."""

@@ -273,6 +273,7 @@ def test_each_package_has_a_folder_of_tests_and_other_folders_are_listed() -> No
     assert packages_in(ROOT / "tests") == packages_in(PACKAGE) | OTHER_TEST_FOLDERS
 
 
+@pytest.mark.tier("ci")
 def test_no_file_imports_a_test_file() -> None:
     """What test files share belongs in a helper module. A module's name in a string counts: a subprocess imports it."""
     test_files = [path for path in OTHER_SOURCES if path.name.startswith(("test_", "check_"))]
@@ -285,6 +286,7 @@ def test_no_file_imports_a_test_file() -> None:
     assert not findings(OTHER_SOURCES, imported_test_modules)
 
 
+@pytest.mark.tier("ci")
 def test_a_source_file_says_what_it_is() -> None:
     assert not [path for path in [*SOURCES, *OTHER_SOURCES] if not ast.get_docstring(nodes_of(path)[0])]
 

@@ -140,6 +140,7 @@ def uses(package):
     return found
 
 
+@pytest.mark.tier("ci")
 def test_the_list_is_complete_and_each_library_is_known_to_one_package():
     listed = {
         (

@@ -2,12 +2,17 @@
 
 import shutil
 
+import pytest
+
 from tests.proxy.workers.processes import metrics
 from tests.support.cluster_processes import CellProcesses
 from tests.support.proxy_process import ProxyProcess
 from tests.support.server_process import ServerProcess
 from tests.support.waiting import wait_until
 from znoded.command import main
+
+pytestmark = pytest.mark.tier("servers")
+
 
 SECRET = "hunter2-sesame"
 SHORT_RETENTION = "[history]\nretention_ms = 1000\n"

@@ -3,6 +3,7 @@
 import shutil
 from contextlib import ExitStack
 
+import pytest
 from kazoo.client import KazooClient, KazooState
 from kazoo.retry import KazooRetry
 
@@ -11,6 +12,8 @@ from tests.support.proxy_process import ProxyProcess
 from tests.support.server_process import free_port
 from tests.support.waiting import wait_until
 from znoded.command import main
+
+pytestmark = pytest.mark.tier("servers")
 
 
 def test_sessions_and_the_quorum_outlive_the_old_ca(tmp_path):

@@ -72,6 +72,7 @@ def test_a_trusted_ca_without_a_list_is_named_until_it_has_one(pki, tmp_path, tm
     assert warnings(crl=crl) == []
 
 
+@pytest.mark.tier("servers")
 def test_status_names_a_ca_without_a_list_and_exits_with_0(pki, tmp_path, capsys):
     (tmp_path / "both").write_bytes(pki.ca.read_bytes() + Pki(tmp_path, "Second CA").ca.read_bytes())
     files = f'certificate = "{pki.issue("server").pem}"\nclient_ca = "{tmp_path}/both"\ncrl = "{pki.crl}"'

@@ -322,6 +322,7 @@ def test_any_bytes_are_either_understood_or_refused(token: bytes) -> None:
         server.step(token)
 
 
+@pytest.mark.tier("ci")
 @given(st.dictionaries(st.from_regex(rb"[a-z-]+", fullmatch=True), st.binary(max_size=30), min_size=1))
 def test_what_is_quoted_comes_back(directives: dict[bytes, bytes]) -> None:
     token = b", ".join(b"%s=%s" % (name, quoted(value)) for name, value in directives.items())

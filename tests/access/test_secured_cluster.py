@@ -19,6 +19,7 @@ from tests.support.pki import PASSWORD, Pki
 from tests.support.server_process import ServerProcess, free_port
 
 
+@pytest.mark.tier("test", page="operate/security.md")
 def test_one_port_for_plain_and_tls_and_certificates_over_http(tmp_path: Path) -> None:
     pki, api_port, metrics_port = Pki(tmp_path), free_port(), free_port()
     table = f'certificate = "{pki.issue("member").pkcs12()}"\npassword = "{PASSWORD}"\nclient_ca = "{pki.ca}"\n'
@@ -60,6 +61,9 @@ def test_one_port_for_plain_and_tls_and_certificates_over_http(tmp_path: Path) -
     assert "Traceback" not in log
 
 
+@pytest.mark.tier("test", only=["rounds2"], page="operate/peer-certificates.md")
+@pytest.mark.tier("test", only=["rounds0"], page="operate/mutual-tls.md")
+@pytest.mark.tier("servers", only=["rounds1"])
 @pytest.mark.parametrize("rounds", [(0, 1, 1), (1, 2, 2), (2, 3, 3)])
 def test_members_of_neighbouring_rounds_work_together_while_tls_is_switched_on(tmp_path: Path, rounds) -> None:
     pki = Pki(tmp_path)

@@ -41,6 +41,7 @@ def pki(tmp_path: Path) -> Pki:
     return Pki(tmp_path)
 
 
+@pytest.mark.tier("servers")
 @needs_tools
 @pytest.mark.parametrize("cipher", ["PBEWithHmacSHA256AndAES_256", "PBEWithSHA1AndRC2_40", "PBEWithSHA1AndDESede"])
 def test_the_chain_of_a_key_is_shown_and_not_trusted(pki: Pki, tmp_path: Path, cipher: str) -> None:
@@ -73,6 +74,7 @@ def test_a_store_without_a_key_trusts_all_its_certificates(pki: Pki, tmp_path: P
     assert load_trusted(str(write(tmp_path / "trust.p12", content)), "x") == [pki.certificate]
 
 
+@pytest.mark.tier("servers")
 @needs_tools
 @pytest.mark.parametrize("kind", ["PKCS12", "JKS"])
 def test_keys_are_chosen_by_role_validity_and_algorithm(tmp_path: Path, kind: str) -> None:
@@ -183,6 +185,7 @@ def test_a_store_that_is_cut_short_is_refused_by_name(pki: Pki, tmp_path: Path) 
             load_keys(str(write(tmp_path / "cut.p12", whole[:size_bytes])), PASSWORD)
 
 
+@pytest.mark.tier("ci")
 @needs_tools
 def test_a_superuser_is_named_as_the_tools_print_the_subject(tmp_path: Path) -> None:
     key = "-newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -keyout key"

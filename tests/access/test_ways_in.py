@@ -189,6 +189,8 @@ def test_the_tables_have_every_listener_and_route():
     assert {(route.method, route.path) for route in (*ROUTES, *CELLS_ROUTES)} == ADMIN.keys()
 
 
+@pytest.mark.tier("servers")
+@pytest.mark.tier("ci", only=["certificate"])
 @pytest.mark.parametrize("protection", PROTECTIONS)
 def test_every_way_in_refuses_strangers_and_serves_the_rightful(tmp_path_factory, protection):
     with Site(tmp_path_factory.mktemp("ways"), PROTECTIONS[protection]) as site:

@@ -34,6 +34,9 @@ from znoded.command import main
 from znoded.jute.ops import Op
 from znoded.tree.acl import digest_id
 
+pytestmark = pytest.mark.tier("servers")
+
+
 LEAVER, KEEPER = "x509:CN=leaver", "x509:CN=keeper"
 #: Its certificate is of another CA.
 PARTNER = "x509:CN=partner"

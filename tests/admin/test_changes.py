@@ -63,6 +63,8 @@ def fill(client, parent, count, **options):
     return [client.create(b"%s/n%d" % (parent, number), **options) for number in range(count)]
 
 
+@pytest.mark.tier("ci")
+@pytest.mark.tier("test", only=["7"])
 @pytest.mark.parametrize("limit", [1, 7, 100])
 def test_a_mass_deletion_is_one_entry_whatever_is_written_meanwhile(tree, limit):
     tree.bob.create(b"/app")
@@ -101,6 +103,8 @@ def test_what_is_not_one_mass_deletion(tree):
     ]
 
 
+@pytest.mark.tier("units")
+@pytest.mark.tier("test", only=["2-3-2"])
 @pytest.mark.parametrize(("seed", "writers", "completed"), [(0, 3, 64), (1, 20, 64), (2, 3, 2), (3, 20, 4)])
 def test_pages_of_any_size_count_each_change_once(tree, monkeypatch, seed, writers, completed):
     monkeypatch.setattr(subtree_changes, "MAX_COMPLETED", completed)
@@ -216,6 +220,7 @@ def history_of(tree, path, limit):
         before = f"&before={page['next_before']}"
 
 
+@pytest.mark.tier("units")
 @pytest.mark.parametrize("limit", [1, 100])
 @pytest.mark.parametrize(("count", "value_bytes"), [(3 * BLOCK_CHANGES, 0), (8, 100_000)])
 def test_a_revision_is_listed_whole_after_it_was_split_into_blocks(tree, limit, count, value_bytes):

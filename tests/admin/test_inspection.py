@@ -48,6 +48,7 @@ def client(server):
         yield connection
 
 
+@pytest.mark.tier("test", page="develop/history.md")
 def test_past_values_children_and_pages_of_history(server, client):
     client.create("/past/b", makepath=True)
     client.create("/past/a")
@@ -66,6 +67,7 @@ def test_past_values_children_and_pages_of_history(server, client):
     assert rest["next_before"] is None
 
 
+@pytest.mark.tier("test", page="operate/web-page.md")
 def test_acls_hold_for_values_history_and_the_paths_of_sessions(server, client):
     client.create("/secret", b"x", acl=[make_digest_acl("ann", "pw", all=True)])
     client.create("/secret/e", ephemeral=True)
@@ -100,6 +102,7 @@ def test_refusals(server, method, path, status):
     assert status_of(server, path, method) == status
 
 
+@pytest.mark.tier("servers")
 def test_a_follower_expires_a_session_and_transfers_leadership(tmp_path):
     with CellProcesses(tmp_path, lambda _number: "") as cell, connected(cell.leader().address) as client:
         follower = next(member for member in cell if member is not cell.leader())

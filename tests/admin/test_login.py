@@ -59,6 +59,7 @@ def test_only_the_probes_are_open(server):
     assert status(server, "/backup", method="POST") == 401
 
 
+@pytest.mark.tier("ci")
 def test_each_scheme_opens_every_page(server):
     token = (server.data_dir / "operator-token").read_text().strip()
     for login in (basic("monitor:watching"), basic("ops:secret"), f"Bearer {token}", basic(f":{token}")):

@@ -9,6 +9,8 @@ from contextlib import ExitStack
 from pathlib import Path
 from urllib.request import urlopen
 
+import pytest
+
 from tests.cli.running import connected
 from tests.support.cluster_processes import CellProcesses
 from tests.support.server_process import ServerProcess, free_port
@@ -16,6 +18,8 @@ from tests.support.waiting import wait_until
 from tests.support.words import word
 from znoded.admin.listener.limits import ADMIN_CONNECTIONS, METRICS_CONNECTIONS
 from znoded.testing.process import START_TIMEOUT_S
+
+pytestmark = pytest.mark.tier("ci")
 
 
 def scrape(port: int) -> dict[str, float]:
@@ -37,6 +41,7 @@ def test_leaked_connections_neither_pile_up_nor_keep_a_scrape_out(start_server: 
     assert found["fsynctime_count"] == found["znoded_fsync_duration_seconds_count"] > 0
 
 
+@pytest.mark.tier("test", page="operate/monitoring.md")
 def test_a_cluster_s_life_shows_in_the_probes_and_the_metrics(tmp_path: Path) -> None:
     cell = CellProcesses(tmp_path, lambda _number: "")
     try:

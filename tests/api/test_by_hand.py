@@ -75,6 +75,7 @@ def test_every_read_works_by_get(api: ApiHarness):
     assert api.site.requests["get", "ok"] == 1
 
 
+@pytest.mark.tier("ci")
 @pytest.mark.parametrize("wide", [3, 2000])
 @pytest.mark.parametrize("limit", [1, 2, 1000])
 def test_a_listing_has_one_level_now_and_in_the_past(api: ApiHarness, monkeypatch, limit, wide):

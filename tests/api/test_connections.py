@@ -118,6 +118,7 @@ def test_a_client_that_does_not_read_while_its_next_request_waits_is_disconnecte
     assert client.transport.disconnecting
 
 
+@pytest.mark.tier("units")
 @pytest.mark.parametrize("is_blocked", [False, True])
 @pytest.mark.parametrize("first", ["/v1/get?key=/", "/v1/watch?key=/a", "/v1/nothing"])
 def test_input_is_bounded_whenever_the_transport_pauses_and_resumes(

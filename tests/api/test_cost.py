@@ -130,6 +130,7 @@ def test_every_call_has_a_case():
     assert {each.path for each in ROUTES if each.method == "GET" and "/znode" in each.path} <= set(ADMIN_ROUTES)
 
 
+@pytest.mark.tier("units")
 @pytest.mark.parametrize("operation", OPERATIONS)
 def test_a_call_alone(scene, operation):
     api, top, key, past = scene
@@ -139,6 +140,7 @@ def test_a_call_alone(scene, operation):
         assert socket.statuses[0] in (200, 403, 404, 408, 409)
 
 
+@pytest.mark.tier("units")
 @pytest.mark.parametrize("shaped", ["large values"], indirect=True)
 @pytest.mark.parametrize("way", ["pipelined", "multiplexed"])
 @pytest.mark.parametrize("operation", OPERATIONS)
@@ -154,6 +156,7 @@ def test_many_calls_on_one_connection(scene, operation, way):
         assert not socket.client.transport.aborted
 
 
+@pytest.mark.tier("units")
 @pytest.mark.parametrize("route", ADMIN_ROUTES)
 def test_an_admin_route(scene, route):
     api, top, key, past = scene
@@ -173,6 +176,7 @@ def test_checking_a_value_takes_a_few_copies():
     assert api.cost(partial(api.dial().send, "txn", request)).peak_bytes < 16 * MIB
 
 
+@pytest.mark.tier("units")
 @pytest.mark.parametrize("shape", ["large values", "long names", "deep paths"])
 def test_a_recursive_delete(shape):
     api, top, _ = filled(shape, 40)
@@ -183,6 +187,7 @@ def test_a_recursive_delete(shape):
 # ---- many clients
 
 
+@pytest.mark.tier("units")
 @pytest.mark.parametrize("operation", ["get", "range", "list", "txn", "lock_info"])
 def test_a_small_write_passes_the_large_calls_of_other_connections(operation):
     api, top, paths = filled("large values", 5)
@@ -200,6 +205,7 @@ def test_a_small_write_passes_the_large_calls_of_other_connections(operation):
     assert [socket.statuses for socket in sockets] == [[200]] * len(sockets)
 
 
+@pytest.mark.tier("units")
 def test_gets_of_a_value_that_grows_before_they_are_applied():
     api = MeteredHarness()
     socket = Socket(api, api.dial()).multiplexed()
@@ -255,6 +261,7 @@ def test_streams_and_their_logins_count_towards_the_memory(is_multiplexed):
     assert other.statuses == [200]
 
 
+@pytest.mark.tier("ci")
 def test_observers_with_different_logins_share_a_large_value():
     api, top, paths = filled("large values", 2)
     sockets = [Socket(api, api.dial()) for _ in range(40)]
@@ -268,6 +275,7 @@ def test_observers_with_different_logins_share_a_large_value():
     assert leaders(observer) == [b64(VALUE)] * 2
 
 
+@pytest.mark.tier("ci")
 def test_watchers_whose_lines_all_differ(monkeypatch):
     monkeypatch.setattr(hits, "REVISION_BYTES", MIB)
     api = MeteredHarness()
@@ -279,6 +287,7 @@ def test_watchers_whose_lines_all_differ(monkeypatch):
     assert [len(events(client)) for client in clients] == list(range(30, 0, -1))
 
 
+@pytest.mark.tier("ci")
 def test_admin_pages_that_nobody_reads():
     api, top, _ = filled("large values", 20)
     admin = Admin.of(api)
@@ -308,6 +317,7 @@ def end_session(api):
     return api.member.tree.zxid
 
 
+@pytest.mark.tier("units")
 @pytest.mark.parametrize("is_packed", [False, True])
 def test_readers_of_a_revision_that_deleted_large_values(is_packed):
     api, top, paths = MeteredHarness(), "/a", [f"/a/{number:02}" for number in range(40)]
@@ -342,6 +352,7 @@ def many(monkeypatch):
     return api, paths
 
 
+@pytest.mark.tier("units")
 def test_a_revision_of_many_changes_is_one_line_that_is_made_in_steps(many):
     api, paths = many
     clients = [watch(api, query) for query in ("prefix=/", f"key={paths[0]}", "key=/other")]
@@ -354,6 +365,7 @@ def test_a_revision_of_many_changes_is_one_line_that_is_made_in_steps(many):
     assert events(clients[0]) == events(clients[2]) == created
 
 
+@pytest.mark.tier("ci")
 @pytest.mark.parametrize("cause", ["dropped meanwhile", "too long"])
 def test_a_line_that_cannot_be_made_ends_its_stream_with_compacted(many, monkeypatch, cause):
     api, _ = many

@@ -177,6 +177,7 @@ def test_a_body_of_another_type_is_refused(api: ApiHarness) -> None:
     assert api.refused("get", body=b'{"key": "/"}', headers={"Content-Type": "text/plain"}) == "bad_request"
 
 
+@pytest.mark.tier("units")
 @given(
     st.recursive(
         st.none() | st.booleans() | st.integers() | st.text(),

@@ -139,6 +139,7 @@ def test_a_range_goes_on_after_a_key_that_only_a_zookeeper_client_could_create(a
     assert keys(api.done("range", {"prefix": "/a", "after": keys(page)[-1]})) == ["/a/z"]
 
 
+@pytest.mark.tier("ci")
 def test_a_large_page_ends_before_its_limit(api: ApiHarness) -> None:
     for number in range(6):
         api.put(f"/a/{number}", bytes(1_000_000))

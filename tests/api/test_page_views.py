@@ -83,6 +83,7 @@ def test_a_missing_znode_has_one_code_on_every_route(member):
     assert member.admin.json("/znode?path=/missing")[1]["code"] == "no_node"
 
 
+@pytest.mark.tier("units")
 def test_many_children_are_sorted_in_slices_and_again_only_after_a_change(member):
     member.put("/wide")
     ops = [{"op": "create", "key": f"/wide/{number:05}", "value": ""} for number in reversed(range(5 * SLICE))]
@@ -125,6 +126,7 @@ def test_a_semaphore_is_shown_only_to_those_who_may_list_its_waiters(member):
     assert look(member, "lock", path="/pool")["code"] == "no_auth"
 
 
+@pytest.mark.tier("units")
 @pytest.mark.parametrize(
     ("names", "states"),
     [

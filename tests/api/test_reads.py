@@ -152,6 +152,7 @@ def test_only_a_watch_that_has_missed_an_expired_change_starts_over(api):
         assert watch(api, f"{query}&after={after}").answer()[1]["error"]["code"] == "compacted"
 
 
+@pytest.mark.tier("ci")
 def test_one_child_of_a_wide_znode_is_found_in_slices(api):
     api.put("/wide")
     names = [f"{number * 7919 % 10007:05}" for number in range(3 * SLICE)]

@@ -17,6 +17,9 @@ from tests.support.server_process import ServerProcess, free_port
 from tests.support.waiting import WAIT_TIMEOUT_S
 from znoded.api.schema import DOCUMENT_BYTES
 
+pytestmark = pytest.mark.tier("servers")
+
+
 #: They never end, and have tests of their own.
 STREAMS = ["watch", "election_observe", "multiplex"]
 OPERATIONS = [

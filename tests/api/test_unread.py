@@ -67,6 +67,7 @@ def test_who_began_to_read_a_line_keeps_no_copy_of_the_rest(api: ApiHarness) -> 
     assert 700_000 < unread(api).total_bytes < MIB
 
 
+@pytest.mark.tier("ci")
 def test_the_past_is_encoded_once_for_all_who_go_on_from_the_same_revision(
     api: ApiHarness, encoded: list[bytes]
 ) -> None:
@@ -102,6 +103,7 @@ def test_only_some_portions_of_the_past_are_kept(api: ApiHarness, monkeypatch: p
     assert len(api.site.feed.replay._chunks) == past.MAX_CACHED_CHUNKS
 
 
+@pytest.mark.tier("ci")
 def test_however_much_is_applied_at_a_time_who_reads_is_not_cut(
     api: ApiHarness, monkeypatch: pytest.MonkeyPatch
 ) -> None:

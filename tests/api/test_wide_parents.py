@@ -228,6 +228,7 @@ def test_observers_of_a_wide_election_hear_of_each_leader(wide: ApiHarness, monk
     assert len(observing) == 1
 
 
+@pytest.mark.tier("ci")
 @settings(max_examples=60, deadline=None)
 @given(
     steps=st.lists(st.sampled_from(["contend", "delete", "other", "info", "fence", "turn"]), max_size=40),
@@ -351,6 +352,7 @@ def longest_turn_s(api: ApiHarness, path: str, fields: Fields) -> float:
     return longest_s
 
 
+@pytest.mark.tier("units")
 @pytest.mark.parametrize(
     ("path", "fields"),
     [

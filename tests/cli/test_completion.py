@@ -1,9 +1,12 @@
 """Completion in bash. tests/systems/interop has the other shells."""
 
+import pytest
+
 from tests.cli.shells import check_completion
 from znoded.cli.completion import safe_to_offer
 
 
+@pytest.mark.tier("servers")
 def test_a_completed_name_is_one_inert_argument(znoded_server, tmp_path):
     check_completion("bash", znoded_server.hosts, tmp_path)
 

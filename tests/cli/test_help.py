@@ -34,6 +34,7 @@ def test_each_command_is_listed_under_one_task_with_the_first_sentence_of_its_ow
     assert sum(map(len, COMMANDS_BY_TASK.values())) == len(SUBCOMMANDS)
 
 
+@pytest.mark.tier("ci")
 @pytest.mark.parametrize(
     ("arguments", "variables", "shown"),
     [

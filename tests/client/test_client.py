@@ -14,6 +14,9 @@ from tests.support.server_process import free_port
 from znoded.client import ApiError, Client, Events, LockLost, Progress, Unavailable
 from znoded.client.asyncio_io import asyncio_client
 
+pytestmark = pytest.mark.tier("servers")
+
+
 Address = tuple[str, int]
 TIMEOUT_S = 30.0
 
@@ -94,6 +97,7 @@ def test_a_transaction_is_put_together(run: Run, root: str) -> None:
     run(work)
 
 
+@pytest.mark.tier("test")
 def test_a_watch_tells_everything_once_whatever_breaks(run: Run, root: str) -> None:
     async def work(client: Client) -> None:
         start = await client.put(root, b"")
@@ -140,6 +144,7 @@ def test_a_watch_begins_with_a_mark(run: Run, root: str) -> None:
     run(work)
 
 
+@pytest.mark.tier("test")
 def test_a_lock_has_a_token_that_guards_writes(run: Run, root: str) -> None:
     async def work(client: Client) -> None:
         lock, data = f"{root}/lock", f"{root}/data"
@@ -188,6 +193,7 @@ def test_a_wait_that_is_cancelled_or_too_long_leaves_nothing_behind(run: Run, ro
     run(work)
 
 
+@pytest.mark.tier("test")
 def test_an_election_is_observed(run: Run, root: str) -> None:
     async def work(client: Client) -> None:
         leaders = client.observe(root)

@@ -10,6 +10,9 @@ from tests.client.conftest import ApiCell
 from znoded.client import ApiError, Client, Events, Unavailable
 from znoded.client.asyncio_io import asyncio_client
 
+pytestmark = pytest.mark.tier("servers")
+
+
 TIMEOUT_S = 60.0
 
 

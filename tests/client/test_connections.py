@@ -315,6 +315,7 @@ def test_waiters_that_give_up_leave_nothing(world):
     assert not world.server.site.in_flight
 
 
+@pytest.mark.tier("units")
 @worlds("twisted", "plain")
 def test_more_waiters_than_an_address_has_connections_take_turns_in_order_and_hold_up_nothing(world):
     async def take(number):

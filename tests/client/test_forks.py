@@ -8,6 +8,9 @@ from uuid import uuid4
 
 import pytest
 
+pytestmark = pytest.mark.tier("servers")
+
+
 PROGRAM = """
 import asyncio, ctypes, gc, os, sys, traceback
 import pytest

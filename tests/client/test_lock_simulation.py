@@ -8,6 +8,9 @@ from tests.client.lock_simulation import LockSimulation, Violation, run, run_see
 from tests.methods.mutants.planted.locks import CLIENT
 from tests.methods.mutants.planting import planted
 
+pytestmark = pytest.mark.tier("planted")
+
+
 #: For each planted bug, the check that must fail.
 CHECKS = {
     "timeout counts from the reply": "more time",
@@ -25,6 +28,7 @@ CHECKS = {
 }
 
 
+@pytest.mark.tier("test")
 @pytest.mark.parametrize("seed", range(2))
 def test_the_promises_of_locks_hold(seed):
     assert run_seeds(seed, 1)["released"] >= 6

@@ -8,6 +8,9 @@ from tests.fencing.crew import EVENTS
 from tests.methods.mutants.planted.locks import CLIENT_LOOPS
 from tests.methods.mutants.planting import planted
 
+pytestmark = pytest.mark.tier("planted")
+
+
 #: For each planted bug, the check that must fail.
 CHECKS = {
     "early release": "not told of Standing.LOST",
@@ -19,6 +22,7 @@ CHECKS = {
 }
 
 
+@pytest.mark.tier("ci")
 def test_the_promises_of_loops_hold():
     assert run_seeds(0, 1, LoopSimulation)["stop for a move"]
 

@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 from contextlib import aclosing
 
+import pytest
 from pytest_twisted import ensureDeferred
 from twisted.internet import reactor
 
@@ -13,6 +14,9 @@ from tests.client.tasks import Tasks
 from znoded.client import Client, Events
 from znoded.client.asyncio_io import asyncio_client
 from znoded.client.twisted_io import twisted_client
+
+pytestmark = pytest.mark.tier("servers")
+
 
 SESSIONS, ON_ONE_LOCK, WATCHES = 500, 100, 300
 TIMEOUT_S = 300.0

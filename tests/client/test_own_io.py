@@ -36,6 +36,7 @@ class OwnIo:
         self.spawn, self.signal = io.spawn, io.signal
 
 
+@pytest.mark.tier("servers")
 @pytest.mark.parametrize("make_io", [OwnIo, DerivedIo])
 def test_locks_transactions_and_watches_work(address, make_io):
     key = f"/{make_io.__name__}"

@@ -8,6 +8,8 @@ import subprocess
 from pathlib import Path
 from typing import Any
 
+import pytest
+
 from tests.support.server_process import ROOT
 
 PAGE = (ROOT / "docs" / "reference/http-api.md").read_text()
@@ -28,6 +30,7 @@ def test_every_block_is_of_a_kind_that_runs() -> None:
     assert {kind for kind, _ in BLOCKS} == {"sh", "json", "toml", "nginx"}  # the last in tests/systems/interop
 
 
+@pytest.mark.tier("servers")
 def test_the_shell_examples_answer_as_they_say(address: tuple[str, int], tmp_path: Path) -> None:
     script = f"set -eu\nAPI=http://{address[0]}:{address[1]}\n"
     for kind, text in BLOCKS:

@@ -20,6 +20,9 @@ from znoded.client import ApiError, Client
 from znoded.client.asyncio_io import asyncio_client
 from znoded.recipes import FencedLock, FencedReadLock
 
+pytestmark = pytest.mark.tier("servers")
+
+
 Taken = Callable[[], Any]
 
 
@@ -54,6 +57,7 @@ class PlainLock:
         self._lock.release()
 
 
+@pytest.mark.tier("test")
 def test_a_waiter_waits_for_the_lock_delay_of_a_lost_lease(member, kazoo) -> None:
     path = f"/{uuid4().hex}"
     kazoo.create(f"/zookeeper/lock_delay{path}", b"60000", makepath=True)
@@ -123,6 +127,7 @@ def test_a_lock_delay_keeps_a_lock_whose_session_expired(
     asyncio.run(asyncio.wait_for(main(), 30))
 
 
+@pytest.mark.tier("test")
 @pytest.mark.parametrize(
     ("reader", "writer"),
     [(FencedReadLock, FencedLock), (partial(PlainLock, kind="ReadLock"), partial(PlainLock, kind="WriteLock"))],

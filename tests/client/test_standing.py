@@ -61,6 +61,7 @@ def test_the_grace_ends_and_the_session_is_then_closed_at_the_first_answer(optio
     assert not holder.clock.getDelayedCalls()
 
 
+@pytest.mark.tier("servers")
 @pytest.mark.parametrize("length_s", range(30, 44, 2))
 def test_a_holder_resumes_although_two_of_five_members_stay_silent(length_s):
     holder = Holder(5, survive_outage=True)

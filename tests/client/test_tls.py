@@ -20,6 +20,9 @@ from znoded.client import Client, Events
 from znoded.client.asyncio_io import asyncio_client
 from znoded.client.twisted_io import twisted_client
 
+pytestmark = pytest.mark.tier("ci")
+
+
 VALUE, COUNT = bytes(300_000), 20
 
 

@@ -39,6 +39,7 @@ async def test_a_twisted_program_uses_everything(address: tuple[str, int]) -> No
     client.close()
 
 
+@pytest.mark.tier("servers")
 @ensureDeferred
 async def test_it_gives_up_in_time_without_any_member() -> None:
     client = twisted_client(reactor, [("127.0.0.1", free_port())], patience_s=0.3)

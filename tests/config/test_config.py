@@ -240,6 +240,7 @@ values = st.recursive(
 )
 
 
+@pytest.mark.tier("units")
 @given(st.dictionaries(st.sampled_from([key.name for key in dataclasses.fields(Config)] + ["x"]), values, max_size=4))
 def test_any_table_is_a_configuration_or_a_list_of_problems(table: dict[str, object]) -> None:
     with suppress(ConfigError):

@@ -107,6 +107,7 @@ PIECES = [
 SYNTAX = st.text("\"'$(){}`\\#;=&\n -DJa/*\0", max_size=20)
 
 
+@pytest.mark.tier("ci")
 @settings(max_examples=150)
 @given(
     st.dictionaries(st.sampled_from(KEYS), st.lists(st.sampled_from(PIECES), max_size=4), max_size=4), SYNTAX, SYNTAX

@@ -22,6 +22,9 @@ from znoded.net.reloaded import CHECK_INTERVAL_S
 from znoded.service import Options
 from znoded.testing.process import START_TIMEOUT_S
 
+pytestmark = pytest.mark.tier("ci")
+
+
 LOGIN = {"mechanism": "DIGEST-MD5", "username": "app", "password": "secret"}
 
 

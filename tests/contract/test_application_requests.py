@@ -62,6 +62,7 @@ def store_application(client, name):
     return failures(multi(client, ("create", fence), ("create", f"/store/apps/{name}"), ("delete", fence)))
 
 
+@pytest.mark.tier("test", page="migrate/kafka-hbase-hadoop.md")
 def test_a_replaced_controller_and_resource_manager_are_fenced_across_a_failover(znoded_cluster, connect):
     broker = connect()
     for path in ("/epoch", "/topic", "/store/apps"):

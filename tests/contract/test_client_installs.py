@@ -13,6 +13,9 @@ from tests.support.trial_machine import trial_machine
 from znoded import __version__
 from znoded.testing import Server
 
+pytestmark = pytest.mark.tier("servers")
+
+
 IMPORTS = "import znoded.client.asyncio_io, znoded.fencing, znoded.recipes, znoded.testing.cluster"
 #: Prints the version, and each folder from which a module of znoded was loaded.
 ORIGINS = f"""{IMPORTS}

@@ -19,6 +19,9 @@ import pytest
 
 from tests.support.server_process import ROOT, ServerProcess, free_port
 
+pytestmark = pytest.mark.tier("ci", first=True)
+
+
 PROGRAMS = sorted(Path(__file__).with_name("programs").glob("*.*"))
 INTERPRETERS = {".py": [sys.executable], ".sh": ["bash", "-x"]}
 #: Only a program that hangs takes this long.
@@ -45,6 +48,16 @@ def execute(program: Path, variables: dict[str, str], home: Path) -> tuple[int, 
         process.wait()
 
 
+@pytest.mark.tier(
+    "servers",
+    only=[
+        "client_stays_at_a_starved_member",
+        "command_replace_after_the_start",
+        "command_undo_from_a_log",
+        "import_a_lone_snapshot",
+        "serve_audit_to_a_slow_reader",
+    ],
+)
 @pytest.mark.parametrize("program", PROGRAMS, ids=lambda program: program.stem)
 def test_it_does_what_its_page_says(program: Path, tmp_path_factory: pytest.TempPathFactory) -> None:
     header = dict(re.findall(r"^# (Page|Needs): (.+)$", program.read_text(), re.MULTILINE))

@@ -9,6 +9,8 @@ from http.client import HTTPConnection
 from itertools import count, product
 from pathlib import Path
 
+import pytest
+
 from tests.cli.running import Znoded
 from tests.proxy.workers.processes import metrics, wait_for_workers, worker_pids
 from tests.server.harness import auth, close, create
@@ -19,6 +21,9 @@ from tests.support.server_process import free_port
 from tests.support.socket_client import Wire
 from tests.support.waiting import wait_until
 from znoded.tree.history.endings import Reason
+
+pytestmark = pytest.mark.tier("servers")
+
 
 TIMEOUT_MS = 12_000
 NUMBERS = count()

@@ -20,6 +20,9 @@ from tests.support.server_process import ROOT, ServerProcess, free_port
 from tests.support.waiting import wait_for_text, wait_until
 from tests.support.words import word
 
+pytestmark = pytest.mark.tier("servers")
+
+
 TOKEN = "a-token-of-some-length"
 
 
@@ -126,6 +129,7 @@ def test_changes_take_effect_once_the_mount_answers_again(tmp_path):
         assert server.certificate_for("ann")
 
 
+@pytest.mark.tier("ci")
 @pytest.mark.skipif(sys.platform != "linux", reason="elsewhere, the read of a pipe is not interrupted")
 def test_pipes_without_a_writer_change_nothing_until_files_replace_them(tmp_path):
     with Server(tmp_path) as server:
@@ -176,6 +180,7 @@ def test_sigterm_ends_a_start_that_waits_for_the_name_of_a_listener(tmp_path):
         assert server.stop() == -signal.SIGTERM
 
 
+@pytest.mark.tier("ci")
 def test_the_reactor_of_a_serving_member_opens_only_the_kernel_s_files_and_the_program_s(tmp_path):
     with Server(tmp_path) as server:
         server.hang("reactor")

@@ -25,6 +25,7 @@ def steps(server: Server, session_id: int) -> str:
     return "\n".join(line for line in server.log().splitlines() if f"session {session_id:#x} of 127.0.0.1" in line)
 
 
+@pytest.mark.tier("test", page="operate/logging.md")
 def test_debug_follows_sessions_and_refusals_without_secrets() -> None:
     with Server({"logging": {"level": "DEBUG"}}) as server:
         with client(server.port) as zk:

@@ -97,6 +97,7 @@ def test_an_address_that_is_reported_before_the_leader_has_applied_its_session_i
     assert server.member.sessions.get(session_id).address == "::3"
 
 
+@pytest.mark.tier("servers")
 @pytest.mark.parametrize("destination", [[], ["--syslog"], ["--logfile=member.log"]], ids=["stdout", "syslog", "file"])
 def test_json_lines_go_where_twistd_logs(tmp_path, destination):
     port, output = free_port(), tmp_path / "output"
@@ -110,6 +111,7 @@ def test_json_lines_go_where_twistd_logs(tmp_path, destination):
     assert log == output or records(tmp_path / "member.log.1")
 
 
+@pytest.mark.tier("servers")
 def test_the_leader_names_the_client_of_another_member_even_if_that_is_down(tmp_path):
     with CellProcesses(tmp_path, lambda _number: JSON + "slow_request_ms = 1\n") as cell:
         leader = cell.leader()

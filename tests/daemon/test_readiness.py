@@ -6,6 +6,7 @@ import urllib.error
 import urllib.request
 from pathlib import Path
 
+import pytest
 from kazoo.exceptions import ConnectionLoss
 
 from tests.cli.running import connected
@@ -25,6 +26,7 @@ def probed(member: ServerProcess) -> tuple[int, str]:
         return error.code, error.read().decode()
 
 
+@pytest.mark.tier("test", page="operate/running.md")
 def test_a_member_is_ready_while_it_has_a_majority(tmp_path: Path) -> None:
     cell = CellProcesses(tmp_path, lambda _number: "")
     with cell:

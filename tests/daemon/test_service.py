@@ -219,6 +219,7 @@ def twistd(*arguments: str, cwd: Path) -> subprocess.CompletedProcess[str]:
     return subprocess.run(command, cwd=cwd, env=environment, capture_output=True, text=True, timeout=60, check=False)
 
 
+@pytest.mark.tier("servers")
 def test_twistd_shows_a_bad_configuration_without_a_traceback_and_fails(tmp_path: Path) -> None:
     ended = twistd("--client=2181", cwd=tmp_path)
     assert ended.returncode == 1
@@ -226,6 +227,7 @@ def test_twistd_shows_a_bad_configuration_without_a_traceback_and_fails(tmp_path
     assert "Traceback" not in ended.stderr + ended.stdout
 
 
+@pytest.mark.tier("servers")
 def test_twistd_fails_when_the_port_is_taken(tmp_path: Path) -> None:
     (tmp_path / "first").mkdir()
     with ServerProcess(tmp_path / "first") as first:
@@ -235,6 +237,7 @@ def test_twistd_fails_when_the_port_is_taken(tmp_path: Path) -> None:
     assert "Traceback" not in ended.stderr + ended.stdout
 
 
+@pytest.mark.tier("servers")
 def test_twistd_serves_and_ends_in_good_order_on_sigterm(start_server: Callable[..., ServerProcess]) -> None:
     server = start_server()
     assert server.serves()
@@ -242,6 +245,7 @@ def test_twistd_serves_and_ends_in_good_order_on_sigterm(start_server: Callable[
     assert "Server Shut Down." in server.log_path.read_text()
 
 
+@pytest.mark.tier("servers")
 def test_a_member_that_waits_for_its_cell_ends_on_sigterm(tmp_path: Path) -> None:
     member = CellProcesses(tmp_path, lambda _number: "")[0]
     member.launch()
@@ -255,6 +259,7 @@ def test_a_member_that_waits_for_its_cell_ends_on_sigterm(tmp_path: Path) -> Non
     assert "Traceback" not in log
 
 
+@pytest.mark.tier("servers")
 def test_every_metric_of_a_member_is_documented(start_server: Callable[..., ServerProcess]) -> None:
     api_port = free_port()
     server = start_server(f'[api]\nlisten = "tcp:{api_port}:interface=127.0.0.1"\n')

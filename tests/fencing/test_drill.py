@@ -5,7 +5,12 @@ from __future__ import annotations
 import asyncio
 from pathlib import Path
 
+import pytest
+
 from tests.fencing.drill import run_drill
+
+pytestmark = pytest.mark.tier("servers")
+
 
 ROUNDS = 3
 BASE_PORT = 27400

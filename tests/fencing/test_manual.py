@@ -13,6 +13,9 @@ from tests.fencing.databases import HOST, MYSQLD, execute, only
 from tests.support.server_process import ROOT
 from znoded.fencing import FencingGuard, StaleSnapshot
 
+pytestmark = pytest.mark.tier("servers")
+
+
 guard = FencingGuard()
 BALANCE = "SELECT balance FROM account"
 

@@ -79,6 +79,7 @@ def state(database):
         return execute(connection, "SELECT balance FROM account")[0][0], FencingGuard().highest(connection, NAME)
 
 
+@pytest.mark.tier("ci")
 @table(lambda client: client.holds)
 def test_in_a_transaction_the_new_holder_waits_and_the_old_one_cannot_write_after_it(client, old, database):
     if not (client.kind == "mariadb" and "nested" in client.name):  # DDL would commit, and drop the savepoint
@@ -310,6 +311,7 @@ def test_every_client_refuses_an_old_snapshot_and_accepts_the_retry(kind, old, d
         check(is_overtaken=False)
 
 
+@pytest.mark.tier("servers")
 @table(lambda client: client.holds and client.kind == "mariadb" and not client.name.endswith((*LEVELS, "begin_nested")))
 @pytest.mark.skipif(bool(MYSQLD), reason="MySQL needs the counter")
 def test_every_client_does_so_in_a_table_that_refuses_the_counter(kind, old, database):

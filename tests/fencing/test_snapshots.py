@@ -22,7 +22,7 @@ from tests.fencing.histories import (
 from tests.systems.interop.programs import Conversation
 from znoded.fencing import FencingGuard, StaleSnapshot, StaleToken
 
-pytestmark = only("mariadb")
+pytestmark = [pytest.mark.tier("servers"), only("mariadb")]
 guard = FencingGuard()
 TABLES = WITH_COUNTER + WITH_PLAIN_COUNTER + ([] if MYSQLD else WITHOUT_COUNTER)
 #: For each line, it reads or commits a check of that token. Its argument is a folder with PyMySQL.

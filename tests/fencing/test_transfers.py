@@ -2,10 +2,15 @@
 
 from contextlib import ExitStack, closing
 
+import pytest
+
 from tests.fencing.databases import MYSQLD, execute
 from tests.fencing.transfers import THREADS, assert_every_committed_transfer_arrives, every_setup
 from tests.systems.interop.conftest import Parts
 from znoded.fencing import FencingGuard
+
+pytestmark = pytest.mark.tier("servers")
+
 
 DIALECTS = {"sqlite": "sqlite", "postgresql": "postgresql+psycopg", "mariadb": "mysql+pymysql"}
 

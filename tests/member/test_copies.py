@@ -15,6 +15,8 @@ from tests.cli.running import Znoded, connected
 from tests.support.cluster_processes import CellProcesses
 from tests.support.waiting import wait_until
 
+pytestmark = pytest.mark.tier("servers")
+
 
 def cluster(path, more=lambda _number: ""):
     return CellProcesses(path, lambda number: f"{more(number)}[cluster]\nheartbeat_ms = 50\nelection_ms = 500\n")
@@ -41,6 +43,7 @@ def znoded(*arguments):
     subprocess.run([sys.executable, "-m", "znoded", *map(str, arguments)], check=True)
 
 
+@pytest.mark.tier("test", page="operate/copies.md")
 def test_a_copy_stops_and_the_clients_of_its_original_go_on(tmp_path):
     with cluster(tmp_path / "production") as production, closing(cluster(tmp_path / "staging")) as staging:
         copy(production[0], staging[0].data_dir)

@@ -12,6 +12,9 @@ from tests.support.cluster_processes import CellProcesses
 from tests.support.server_process import ROOT, ServerProcess
 from tests.support.waiting import wait_until
 
+pytestmark = pytest.mark.tier("servers")
+
+
 FAST = "[cluster]\nheartbeat_ms = 50\nelection_ms = 500\n"
 #: Run at the start of a faulty process and of its workers. Creating /break-KIND damages /a in that kind of process.
 FAULT = """

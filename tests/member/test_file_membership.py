@@ -6,8 +6,12 @@ import json
 import urllib.request
 from contextlib import ExitStack
 
+import pytest
+
 from tests.support.server_process import ServerProcess, free_port
 from tests.support.waiting import wait_for_text, wait_until
+
+pytestmark = pytest.mark.tier("ci")
 
 
 def test_wildcard_own_hosts_bootstrap_and_one_file_alone_starts_no_cluster(tmp_path):

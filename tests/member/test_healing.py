@@ -2,12 +2,16 @@
 
 import shutil
 
+import pytest
 from kazoo.exceptions import ConnectionLoss
 
 from tests.cli.running import Znoded, connected
 from tests.support.cluster_processes import CellProcesses
 from tests.support.waiting import wait_until
 from znoded.common.volume import CATCHING_UP_FILE
+
+pytestmark = pytest.mark.tier("servers")
+
 
 FAST = "[cluster]\nheartbeat_ms = 50\nelection_ms = 500\n"
 
@@ -23,6 +27,7 @@ def assert_back(member):
     wait_until(lambda: not (member.data_dir / CATCHING_UP_FILE).exists())
 
 
+@pytest.mark.tier("test", page="operate/healing.md")
 def test_a_wiped_member_votes_again_and_a_lock_is_kept(tmp_path):
     with CellProcesses(tmp_path, lambda _number: "") as cell, connected(cell[0].address) as client:
         write(cell)

@@ -18,6 +18,9 @@ from znoded.command import main
 from znoded.common.bootstrap_marks import BOOTSTRAP, FIRST_START
 from znoded.zab_raft.storage.marks import marks_in
 
+pytestmark = pytest.mark.tier("servers")
+
+
 one_and_three = pytest.mark.parametrize("cluster", [1, 3], indirect=True)
 
 

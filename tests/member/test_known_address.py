@@ -11,6 +11,9 @@ from tests.support.waiting import wait_for_text, wait_until
 from znoded.zab_raft.replica.recovery.repair import Stage, note_repair
 from znoded.zab_raft.storage.directory import DataDirectory
 
+pytestmark = pytest.mark.tier("servers")
+
+
 LOGIN = 'auth.require = ["digest"]\n'
 OWNER = "--auth", "digest:owner:example"
 WAYS_OUT = "run `znoded members replace {} NEW_SERVER_LINE`, or give all members a cluster.secret_file"

@@ -68,6 +68,7 @@ def test_a_lock_is_free_a_delay_after_its_holder_expired(
     expect_delay(client, fall_silent_with_the_lock(client, server.port))
 
 
+@pytest.mark.tier("ci")
 def test_a_delay_goes_on_behind_a_restart(
     start_server: Callable[..., ServerProcess], connect: Callable[[str], KazooClient]
 ) -> None:
@@ -80,6 +81,7 @@ def test_a_delay_goes_on_behind_a_restart(
     expect_delay(client, silent_s)
 
 
+@pytest.mark.tier("servers")
 def test_a_delay_goes_on_under_another_leader(tmp_path: Path, connect: Callable[[str], KazooClient]) -> None:
     with CellProcesses(tmp_path, lambda _number: TOML) as cell:
         leader = cell.leader()

@@ -15,6 +15,9 @@ from tests.support.server_process import ServerProcess
 from tests.support.waiting import wait_until
 from znoded.member.volume_watch import SETTLE_S
 
+pytestmark = pytest.mark.tier("servers")
+
+
 FAST = "[cluster]\nheartbeat_ms = 50\nelection_ms = 500\n"
 SMALL = "[log]\nsegment_bytes = 65536\ncheckpoint_bytes = 65536\n"
 VALUE = os.urandom(20_000)

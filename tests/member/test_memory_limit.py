@@ -9,6 +9,9 @@ from tests.support.cluster_processes import CellProcesses
 from tests.support.server_process import ServerProcess
 from tests.support.waiting import wait_until
 
+pytestmark = pytest.mark.tier("servers")
+
+
 FAST = "[cluster]\nheartbeat_ms = 50\nelection_ms = 500\n"
 SMALL = '[limits]\nmemory_bytes = "32MiB"\n'
 CAPACITY_BYTES = 2 << 20

@@ -9,6 +9,8 @@ from tests.support.machines import NEW, OLD, Machines
 from tests.support.waiting import wait_for_text, wait_until
 from znoded.command import main
 
+pytestmark = pytest.mark.tier("servers")
+
 
 @pytest.mark.parametrize("reconfig", ["true", "false"])
 def test_the_survivors_restart_without_an_outage_and_the_old_machine_says_why_it_is_out(tmp_path, reconfig):

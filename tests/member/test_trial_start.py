@@ -16,6 +16,9 @@ from znoded.command import main
 from znoded.jute.ops import Op
 from znoded.jute.primitives import INT
 
+pytestmark = pytest.mark.tier("servers")
+
+
 HIDES = "its empty tree would hide the data in"
 WRITE, SESSION = files.create(b"/kept"), (Op.CREATE_SESSION, INT.pack(4000))
 with_and_without_log_dir = pytest.mark.parametrize("cluster", [False, True], indirect=True)

@@ -35,6 +35,7 @@ def test_the_process_winds_up_and_its_status_tells_of_the_failure() -> None:
     assert ended.stdout == "wound up\n"
 
 
+@pytest.mark.tier("servers")
 @pytest.mark.parametrize("waits_for", ["before", "during", "after"])
 def test_a_part_that_never_winds_up_does_not_keep_the_process(waits_for: str) -> None:
     ended = run(f'exit.GRACE_S = 0.1; reactor.addSystemEventTrigger("{waits_for}", "shutdown", Deferred)')
@@ -66,6 +67,7 @@ reactor.run()
 """
 
 
+@pytest.mark.tier("servers")
 @pytest.mark.parametrize(
     "how",
     [

@@ -19,6 +19,9 @@ from tests.support.server_process import free_port
 from tests.support.waiting import wait_until
 from znoded.cli.dispatch import INTERRUPTED
 
+pytestmark = pytest.mark.tier("servers")
+
+
 SHORT_WAITS = """
 from znoded.process import output_queue, threads
 output_queue.STALLED_S = threads.STEP_TIMEOUT_S = 0.2
@@ -99,6 +102,7 @@ def assert_sigterm_ends(process):
     assert process.wait(TIMEOUT_S) == -signal.SIGTERM
 
 
+@pytest.mark.tier("test", only=["stdout"])
 @pytest.mark.parametrize("options", DESTINATIONS.values(), ids=DESTINATIONS)
 def test_a_stalled_log_stops_neither_writes_nor_sigterm(tmp_path, pipe, options):
     with server(tmp_path, options, SHORT_WAITS) as process:

@@ -23,6 +23,9 @@ from tests.support.words import word
 from znoded.jute.frames import frame
 from znoded.testing.certificates import make_certificates
 
+pytestmark = pytest.mark.tier("servers")
+
+
 PING_REPLY_BYTES = 20
 MISSING = """
 import os, select, socket
@@ -92,6 +95,7 @@ def test_a_file_that_cannot_be_written_is_named(tmp_path: Path, option: str, tex
     assert ended.stderr.startswith(f"cannot {text} {tmp_path}/no/such/file")
 
 
+@pytest.mark.tier("test", page="operate/systemd.md")
 @pytest.mark.parametrize(("size", "status"), [(0, "running"), (3, "waiting for the other members of the cluster")])
 def test_systemd_is_told_of_start_and_stop(tmp_path: Path, size: int, status: str) -> None:
     port = free_port()

@@ -28,6 +28,9 @@ from znoded.recipes import CachedConfig, Discovery, FencedElection, FencedLock, 
 from znoded.testing import Server
 from znoded.testing.ports import free_port
 
+pytestmark = pytest.mark.tier("ci")
+
+
 LOGIN = "sasl:app:secret"
 
 

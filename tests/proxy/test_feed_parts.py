@@ -36,6 +36,7 @@ def test_any_bytes_decode_or_are_refused(data):
             assert isinstance(decode(Reader(data)), list)
 
 
+@pytest.mark.tier("ci")
 @given(st.lists(st.tuples(st.integers(0, 2), st.integers(1, 4)), max_size=8), st.integers(0, 3000))
 def test_the_backlog_gives_exactly_what_follows_or_nothing(batches, limit_bytes):
     backlog, log, index = Backlog(limit_bytes), {}, 0

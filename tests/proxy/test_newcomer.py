@@ -64,6 +64,7 @@ def test_it_is_a_member_again_when_it_is_added_or_the_cluster_is_gone(net, end):
     assert end in ends[0]
 
 
+@pytest.mark.tier("servers")
 @pytest.mark.parametrize("workers", [0, 1])
 def test_it_serves_without_a_vote_and_joins_with_its_sessions(tmp_path, workers):
     port, peer = free_port(), f"127.0.0.1:{free_port()}"

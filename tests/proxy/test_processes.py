@@ -19,6 +19,9 @@ from tests.support.waiting import wait_until
 from tests.tenants.harness import identity, is_watch_refused
 from znoded.command import main
 
+pytestmark = pytest.mark.tier("servers")
+
+
 SUPER = f'[auth]\nsuper_digest = "{identity("super").removeprefix("digest:")}"\n'
 
 
@@ -43,6 +46,7 @@ def refusal_of(proxy, text):
     assert "Traceback" not in proxy.log_path.read_text()
 
 
+@pytest.mark.tier("test", page="operate/proxies.md")
 def test_a_client_keeps_its_connection_while_upstreams_die_hang_and_stop(tmp_path):
     with (
         CellProcesses(tmp_path, lambda _number: "") as cell,

@@ -15,6 +15,7 @@ def open_pipes(net):
     return [pipe for pipe in net.pipes if not pipe.is_lost]
 
 
+@pytest.mark.tier("ci")
 @pytest.mark.parametrize("is_from_proxy", [False, True])
 def test_a_short_session_stays_connected_while_large_writes_cross_a_slow_link(net, link, is_from_proxy):
     server, proxy = net.server(A), net.proxy(A, **LONG_LAG)

@@ -60,6 +60,7 @@ def test_a_snapshot_gets_through(net, link):
     wait_until(net, lambda: proxy.availability.serving)
 
 
+@pytest.mark.tier("units")
 def test_a_snapshot_of_large_znodes_fits_the_queue_and_the_frames(net, link):
     server = net.server(A, **{"limits.frame_bytes": 45 * MB, "proxy.backlog_bytes": 65_536})
     client = server.client()
@@ -70,6 +71,7 @@ def test_a_snapshot_of_large_znodes_fits_the_queue_and_the_frames(net, link):
     assert (proxy.availability.serving, server.feed.snapshot_count) == (True, 1)
 
 
+@pytest.mark.tier("units")
 @pytest.mark.parametrize("is_from_proxy", [False, True])
 @pytest.mark.parametrize("upstreams", [(A,), (A, B)])
 def test_a_write_that_moves_is_given_up_only_to_try_another_upstream(net, link, upstreams, is_from_proxy):
@@ -84,6 +86,7 @@ def test_a_write_that_moves_is_given_up_only_to_try_another_upstream(net, link, 
     assert proxy.member.backend.changes == len(upstreams) - 1
 
 
+@pytest.mark.tier("ci")
 def test_a_snapshot_whose_frame_takes_minutes_is_sent_once(net, link):
     server = net.server(A, B)
     server.ask(server.client(), create(1, b"/a", bytes(MB // 4)))

@@ -25,6 +25,9 @@ from tests.tenants.harness import identity
 from znoded.status.commands import COMMANDS
 from znoded.status.reports import NOT_SERVING
 
+pytestmark = pytest.mark.tier("ci")
+
+
 NAME = 'edge "1" <b>\\'
 SUPER = f'[auth]\nsuper_digest = "{identity("super").removeprefix("digest:")}"\n'
 
@@ -62,6 +65,7 @@ def tier(tmp_path_factory):
         yield SimpleNamespace(cell=cell, edge=edge, leaf=leaf)
 
 
+@pytest.mark.tier("test", page="operate/scaling.md")
 def test_every_member_lists_all_proxies_and_a_proxy_those_below_it(tier):
     for member in tier.cell:
         assert listed(member) == [(NAME, "", 2), ("leaf", NAME, 2)]

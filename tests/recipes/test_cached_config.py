@@ -68,6 +68,7 @@ def test_a_rejected_value_is_neither_used_nor_saved(client, path, tmp_path):
     assert [each.stat().st_mode & 0o777 for each in (file.parent, *file.parent.iterdir())] == [0o700, 0o600]
 
 
+@pytest.mark.tier("servers")
 def test_it_starts_and_runs_through_an_outage(client, proxy, path, tmp_path):
     client.create(f"{path}/n", b"1", makepath=True)
     options = {"validate": numbers, "cache_file": tmp_path / "config"}
@@ -87,6 +88,7 @@ def test_it_starts_and_runs_through_an_outage(client, proxy, path, tmp_path):
         wait_until(lambda: running.value == {"n": 3})
 
 
+@pytest.mark.tier("ci")
 def test_a_server_that_is_replaced_by_an_empty_one(connect, tmp_path_factory, monkeypatch):
     monkeypatch.setattr(follower, "OUTAGE_S", 0.1)
     with ServerProcess(tmp_path_factory.mktemp("old"), TOML) as old:

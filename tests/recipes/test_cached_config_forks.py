@@ -131,6 +131,7 @@ CASES = [
 ]
 
 
+@pytest.mark.tier("servers")
 @pytest.mark.parametrize("case", CASES)
 def test_a_child_follows_the_subtree(server, path, case):
     command = [sys.executable, "-c", PROGRAM, server.address, path, case]

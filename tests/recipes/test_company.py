@@ -59,6 +59,7 @@ EXCLUDE = {
 }
 
 
+@pytest.mark.tier("ci")
 @pytest.mark.parametrize(("first", "second"), EXCLUDE.values(), ids=EXCLUDE)
 def test_one_keeps_out_the_other(connect: Connect, path: str, first: Acquire, second: Acquire) -> None:
     path = path.replace(" ", "-")
@@ -102,6 +103,7 @@ def test_a_mixed_queue_moves_on(connect: Connect, path: str) -> None:
     wait_until(lambda: not observer.get_children(path))
 
 
+@pytest.mark.tier("ci")
 def test_a_waiter_of_kazoos_does_not_take_what_a_lock_delay_keeps_of_its_old_session_for_the_lock(
     connect: Connect, client: KazooClient, proxy: Proxy
 ) -> None:

@@ -14,6 +14,8 @@ from znoded.recipes.failover import Failover
 from znoded.testing import Server
 from znoded.testing.certificates import make_certificates
 
+pytestmark = pytest.mark.tier("servers")
+
 
 @pytest.fixture(scope="module")
 def port():

@@ -20,6 +20,8 @@ from znoded.jute.ops import Op
 from znoded.recipes import AcquireCancelled, AcquireTimeout, FencedLock, SessionTimeoutUnknown, Standing, session
 from znoded.recipes.removal import remove_in_background
 
+pytestmark = pytest.mark.tier("servers")
+
 
 def queue_of(client: KazooClient, path: str) -> list[str]:
     return list(client.get_children(path)) if client.exists(path) else []
@@ -35,6 +37,7 @@ def test_the_token_is_the_czxid_of_the_locks_znode(client: KazooClient, path: st
     assert queue_of(client, path) == []
 
 
+@pytest.mark.tier("test")
 def test_each_holder_has_a_greater_token_than_all_before(connect: Connect, path: str) -> None:
     tokens: list[int] = []
 
@@ -122,6 +125,7 @@ def test_a_create_whose_answer_nobody_waits_for_leaves_nothing_behind(
         wait_until(lambda: len(queue_of(client, path)) == 3)
 
 
+@pytest.mark.tier("test")
 def test_a_create_whose_answer_is_lost_is_found_again(
     connect: Connect, client: KazooClient, proxy: Proxy, path: str
 ) -> None:

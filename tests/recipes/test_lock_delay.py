@@ -7,6 +7,8 @@ from tests.support.waiting import WAIT_TIMEOUT_S, InThread, wait_until
 from znoded.recipes import FencedElection, FencedLock, LeaseLost
 from znoded.recipes.clock import SystemClock
 
+pytestmark = pytest.mark.tier("servers")
+
 
 def set_delay(client, path):
     return client.create(f"/zookeeper/lock_delay{path}", b"60000", makepath=True)

@@ -5,6 +5,8 @@ import pytest
 from tests.recipes.handlers import start
 from znoded.testing import Server
 
+pytestmark = pytest.mark.tier("servers")
+
 
 @pytest.fixture(scope="module")
 def hosts():

@@ -14,6 +14,9 @@ from znoded.recipes.dispatcher import WINDOW, Dispatcher, Priority
 from znoded.recipes.listings import LONG_QUEUE
 from znoded.testing import Cluster
 
+pytestmark = pytest.mark.tier("servers")
+
+
 HELD, WAITING = 200, 100
 
 

@@ -20,6 +20,8 @@ from znoded.jute.ops import Op
 from znoded.recipes import FencedLock, Lease, Standing
 from znoded.testing.certificates import make_certificates
 
+pytestmark = pytest.mark.tier("servers")
+
 
 class StandingReports:
     """What `on_standing` was called with."""
@@ -233,6 +235,7 @@ def test_a_timeout_that_another_connection_was_granted_is_what_counts(tmp_path: 
         assert lease.standing is Standing.SAFE
 
 
+@pytest.mark.tier("test")
 def test_a_client_with_tls_knows_what_it_was_granted(tmp_path: Path, path: str) -> None:
     """Kazoo's own way to ask for it looks for the port in the certificate."""
     made = make_certificates(tmp_path)

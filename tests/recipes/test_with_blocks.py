@@ -16,6 +16,8 @@ from znoded.recipes import (
 )
 from znoded.recipes.clock import SystemClock
 
+pytestmark = pytest.mark.tier("servers")
+
 
 @pytest.fixture
 def no_thread_is_left():

@@ -12,6 +12,7 @@ from tests.support.server_process import ServerProcess
 from znoded.common.feature_level import CURRENT
 
 
+@pytest.mark.tier("test", page="develop/usage-policy.md")
 def test_a_full_standalone_server_refuses_growth_and_takes_deletes_and_sessions(tmp_path: Path) -> None:
     with ServerProcess(tmp_path, "[limits]\nkeyspace_bytes = 100000\n") as server:
         client = KazooClient(server.address)

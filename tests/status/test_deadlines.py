@@ -160,6 +160,7 @@ def test_status_warns_without_an_admin_listener_too():
     assert "--admin" in warning.message
 
 
+@pytest.mark.tier("servers")
 def test_status_names_the_clients_of_every_port_and_process_until_they_are_renewed(tmp_path, capsys):
     pki, api, metrics, feed = Pki(tmp_path), free_port(), free_port(), f"127.0.0.1:{free_port()}"
     table = f'certificate = "{pki.issue("server").pem}"\nclient_ca = "{pki.ca}"\nport_unification = true\n'

@@ -74,6 +74,7 @@ def test_two_floods_get_half_of_the_rate_each(rate):
     assert sum(len(client.replies()) for client in clients) == pytest.approx(1.25 * rate, rel=0.1)
 
 
+@pytest.mark.tier("units")
 @pytest.mark.parametrize(("rate", "connections"), [(75, 1), (2000, 1), (2000, 30)])
 def test_busy_members_together_reach_the_rate(rate, connections):
     servers = cluster_of(3, reads_per_second=rate)

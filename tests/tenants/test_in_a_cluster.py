@@ -16,6 +16,7 @@ from tests.tree.tenants import PEM
 APP = {"auth_data": [("digest", "app:pw")]}
 
 
+@pytest.mark.tier("test", page="operate/tenants.md")
 def test_a_policy_holds_at_every_member(tmp_path):
     toml = f'[auth]\nsuper_digest = "{identity("super").removeprefix("digest:")}"\n'
     policy = json.dumps(

@@ -166,6 +166,7 @@ def api_requests(key, session, past):
     ]
 
 
+@pytest.mark.tier("units")
 @pytest.mark.parametrize("user", USERS)
 def test_each_route(scene, user):
     session = scene.session()

@@ -6,9 +6,14 @@ import signal
 import subprocess
 import sys
 
+import pytest
+
 from tests.support.server_process import ROOT
 from tests.support.waiting import wait_until
 from tests.testing.programs import state_of
+
+pytestmark = pytest.mark.tier("ci")
+
 
 RUN = """
 import json, os, sys, threading

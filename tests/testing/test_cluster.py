@@ -23,6 +23,7 @@ async def kill_the_leader_under_an_api_client(cluster):
     return killed
 
 
+@pytest.mark.tier("test", page="operate/network-faults.md")
 def test_a_client_goes_through_each_fault(znoded_cluster):
     cluster = znoded_cluster
     with connected(cluster.hosts) as client:

@@ -1,6 +1,11 @@
 """A forked process has the addresses of its parent's servers, and can neither control nor end them."""
 
+import pytest
+
 from tests.testing.programs import run_program
+
+pytestmark = pytest.mark.tier("servers")
+
 
 FIXTURES = """
 import os, sys

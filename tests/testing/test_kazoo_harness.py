@@ -4,10 +4,13 @@ import os
 import threading
 from unittest import mock
 
+import pytest
 from kazoo.client import KazooState
 
 from tests.support.waiting import wait_until
 from znoded.testing import KazooTestCase
+
+pytestmark = pytest.mark.tier("servers")
 
 
 class TestStandIn(KazooTestCase):

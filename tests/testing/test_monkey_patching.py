@@ -4,6 +4,9 @@ import pytest
 
 from tests.testing.programs import run_program
 
+pytestmark = pytest.mark.tier("servers")
+
+
 PROGRAM = """
 import subprocess, sys
 library, when = sys.argv[1:]

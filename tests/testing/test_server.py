@@ -22,6 +22,7 @@ async def kill_under_an_api_client(server):
         assert (await client.get("/key")).value == b"kept"
 
 
+@pytest.mark.tier("test", page="develop/sessions.md")
 @pytest.mark.znoded(config="[limits]\nacl_entries = 7")
 def test_a_client_goes_through_each_fault(znoded_server):
     assert "acl_entries = 7" in (znoded_server.directory / "member.toml").read_text()
@@ -67,6 +68,7 @@ def test_a_client_goes_through_each_fault(znoded_server):
         znoded_server.start()
 
 
+@pytest.mark.tier("ci")
 @pytest.mark.parametrize(
     "make",
     [lambda: Server({"no_such_key": 1}), lambda: Cluster(2, lambda number: "no_such_key = 1" * (number == 2))],

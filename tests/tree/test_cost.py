@@ -60,6 +60,7 @@ def multiplies(case, shape):
     return (round(small), round(large)) if large > small * TOLERANCE + large_earned - small_earned else None
 
 
+@pytest.mark.tier("units")
 @pytest.mark.parametrize("shape", SHAPES)
 def test_no_cost_multiplies_by_the_size_of_the_tree(shape):
     assert {name: steps for name, case in CASES.items() if (steps := multiplies(case, shape))} == {}
@@ -78,6 +79,7 @@ def test_every_kind_of_command_and_read_has_a_case():
     assert set(Op) - commands - requests - in_multis == WITHOUT_TREE
 
 
+@pytest.mark.tier("ci")
 @pytest.mark.parametrize(
     ("module", "threshold", "case", "shape"),
     [

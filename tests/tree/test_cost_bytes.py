@@ -70,6 +70,8 @@ def paid_bytes(case, shape):
 
 
 #: A path is copied by each table and rule that looks at it, and also by the client of these tests.
+@pytest.mark.tier("units")
+@pytest.mark.tier("test", only=["large_value-2"])
 @pytest.mark.parametrize(("shape", "copies"), [(large_value, 2), (long_path, 30), (long_acl, 8), (many_logins, 30)])
 def test_no_request_copies_or_holds_more_than_it_pays_for(shape, copies):
     beyond = {}
@@ -108,6 +110,7 @@ def test_many_identities_have_the_rights_that_each_of_them_has():
                 assert acl.allowed(indexed, perm, many) == acl.allowed(plain, perm, identities)
 
 
+@pytest.mark.tier("ci")
 def test_caches_keep_few_long_identities(tree):
     client = tree.session()
     client.create(b"/a", acl=(Acl(31, b"ip", b"127.0.0.1"),))
@@ -184,6 +187,7 @@ def filled(way, history_bytes):
     return tree, client
 
 
+@pytest.mark.tier("units")
 @pytest.mark.parametrize("history_bytes", [8 * MIB, 64 * MIB], ids=["beyond the history", "within it"])
 @pytest.mark.parametrize("way", [by_multi, by_overwriting, by_close, by_expiry, by_sweep, *WITH_CHILDREN])
 @pytest.mark.no_cover
@@ -222,6 +226,7 @@ def test_a_proxy_keeps_no_old_copy_of_large_parents():
     assert all(tree.stat(path).num_children == 1 for path in PATHS)
 
 
+@pytest.mark.tier("units")
 @pytest.mark.no_cover
 def test_the_end_of_a_session_with_many_small_ephemerals_takes_less_than_they_were_counted_as():
     count = 6000

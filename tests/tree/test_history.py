@@ -273,6 +273,7 @@ def test_a_clock_that_is_set_back_drops_nothing() -> None:
 # ---- what it takes
 
 
+@pytest.mark.tier("ci")
 def test_only_what_is_not_in_the_checkpoint_stays_in_memory() -> None:
     tree, client, checkpoint = kept(64 * MIB)
     raw = tree.raw
@@ -326,6 +327,7 @@ def test_a_revision_of_many_large_changes_makes_many_blocks() -> None:
         assert value_at(tree.raw.history, b"/%d" % number, before + 1) is None
 
 
+@pytest.mark.tier("units")
 @pytest.mark.no_cover
 def test_a_revision_of_very_many_changes_with_an_acl_each_is_stored() -> None:
     """More than a block can number, in one checkpoint before they are packed, and in the next one after it."""

@@ -136,6 +136,7 @@ SHAPES = {
 }
 
 
+@pytest.mark.tier("ci")
 @pytest.mark.parametrize("shape", SHAPES)
 @pytest.mark.no_cover
 def test_the_estimate_covers_what_a_tree_allocates(shape):

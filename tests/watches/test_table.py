@@ -239,6 +239,7 @@ def test_counts_are_of_the_data_table(watches: Watches[str]) -> None:
     assert list(watches.data_watchers_by_path()) == [(b"/a", ("ann",)), (b"/b", ("ann", "bob"))]
 
 
+@pytest.mark.tier("units", only=["500000"])
 @pytest.mark.parametrize("count", [50_000, 500_000])
 def test_a_one_shot_watch_takes_less_than_200_bytes(watches: Watches[str], count: int) -> None:
     connections = [f"connection {number}" for number in range(count // 5_000)]

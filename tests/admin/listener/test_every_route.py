@@ -24,6 +24,9 @@ from tests.support.waiting import wait_until
 from znoded.daemon.admin_routes import CELLS_ROUTES, ROUTES
 from znoded.tree.acl import digest_id
 
+pytestmark = pytest.mark.tier("servers")
+
+
 METHODS = ("GET", "HEAD", "POST")
 #: No route has these, so each caller tries only one of them.
 OTHER_METHODS = ("PUT", "DELETE", "PATCH", "OPTIONS", "TRACE")

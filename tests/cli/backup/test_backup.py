@@ -59,6 +59,7 @@ def restore(source: Path, data_dir: Path, *options: str) -> int:
     return main(["restore", str(source), "--data-dir", str(data_dir), *options])
 
 
+@pytest.mark.tier("test", page="operate/backup-and-restore.md")
 def test_an_archive_is_private_and_restores_the_tree(archive: Path, tmp_path: Path) -> None:
     assert archive.stat().st_mode & 0o777 == 0o600
     (tmp_path / "lost+found").mkdir()
@@ -110,6 +111,7 @@ def test_a_download_that_breaks_off_leaves_no_file(archive: Path, tmp_path: Path
     assert not list(tmp_path.iterdir())
 
 
+@pytest.mark.tier("servers")
 def test_a_cut_or_damaged_archive_is_refused_and_nothing_is_left(
     archive: Path, quick_path: Path, capsys: Captured
 ) -> None:
@@ -169,6 +171,7 @@ def test_no_member_starts_on_a_killed_restore_and_it_can_be_repeated(archive: Pa
     assert b"/large-0" in read_stopped(str(tmp_path / "killed")).nodes
 
 
+@pytest.mark.tier("servers")
 def test_a_rehearsed_restore_on_a_new_machine_does_not_replace_the_real_data(tmp_path: Path) -> None:
     cell = CellProcesses(tmp_path, lambda _number: "", size=2)
     for name in ("real", "rehearsal"):
@@ -199,6 +202,7 @@ def post_backup(server: ServerProcess) -> Path:
         return Path(json.load(answer)["path"])
 
 
+@pytest.mark.tier("servers")
 def test_tokens_grow_through_every_kind_of_restore(tmp_path: Path) -> None:
     server = ServerProcess(tmp_path)
     tokens: list[int] = []

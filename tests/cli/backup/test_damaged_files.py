@@ -26,6 +26,9 @@ from znoded.zab_raft.storage.checkpoint import Checkpoint
 from znoded.zab_raft.storage.directory import DataDirectory, read_meta, take_lock
 from znoded.zab_raft.storage.files import Files
 
+pytestmark = pytest.mark.tier("servers")
+
+
 znoded = Znoded()
 TOML = "[log]\ncheckpoint_interval_ms = 3600000\nsegment_bytes = 65536\n"
 ALL = [b"/stored", b"/logged", b"/last"]
@@ -132,6 +135,7 @@ SET_ASIDE = {
 CASES = [*itertools.product(("standalone", "member"), DAMAGE), *(("member", name) for name in SET_ASIDE)]
 
 
+@pytest.mark.tier("test", only=["member-no meta", "member-repair", "standalone-checkpoint and tail"])
 @pytest.mark.parametrize(("kind", "name"), CASES)
 def test_both_commands_show_the_loss_and_go_on_only_with_the_flag(originals, tmp_path, kind, name):
     data, new = shutil.copytree(originals[kind], tmp_path / "the data"), tmp_path / "new"
@@ -167,6 +171,7 @@ def test_files_that_were_set_aside_can_be_named(originals, tmp_path, place):
     assert znodes(data) == ALL
 
 
+@pytest.mark.tier("test")
 def test_members_are_given_up_only_if_all_are_named_and_none_answers(originals, tmp_path, monkeypatch):
     data = shutil.copytree(originals["member"], tmp_path / "data")
     old = read_meta(str(data))
@@ -187,6 +192,7 @@ def test_members_are_given_up_only_if_all_are_named_and_none_answers(originals, 
     assert (read_meta(str(data)).cell in shown, old.cell in shown, znodes(data)) == (True, False, ALL)
 
 
+@pytest.mark.tier("test")
 @pytest.mark.parametrize("command", ["recover", "restore"])
 def test_either_command_finishes_an_interrupted_exchange(originals, tmp_path, monkeypatch, command):
     data = shutil.copytree(originals["standalone"], tmp_path / "data")
@@ -200,6 +206,7 @@ def test_either_command_finishes_an_interrupted_exchange(originals, tmp_path, mo
     assert (znodes(data), znodes(data / "replaced/first"), int((data / "myid").read_text())) == (ALL[:1], ALL, 5)
 
 
+@pytest.mark.tier("test")
 def test_repeated_restores_overwrite_nothing(originals, tmp_path):
     data, archive = tmp_path / "data", originals["standalone"].parent / "archive"
     for source in archive, originals["standalone"], archive, archive:
@@ -208,6 +215,7 @@ def test_repeated_restores_overwrite_nothing(originals, tmp_path):
     assert "znoded recover" in znoded.fails("restore", data, "--data-dir", data, "--replace")
 
 
+@pytest.mark.tier("test")
 def test_a_log_on_its_own_disk_is_neither_guessed_nor_taken_from_its_owner(tmp_path):
     data, logs = tmp_path / "data", tmp_path / "logs"
     DataDirectory(str(data), 1, log_dir=str(logs)).close()
@@ -217,6 +225,7 @@ def test_a_log_on_its_own_disk_is_neither_guessed_nor_taken_from_its_owner(tmp_p
     assert "with --log-dir" in znoded.fails("recover", data, "--accept-loss")
 
 
+@pytest.mark.tier("test")
 def test_without_usable_data_nothing_is_changed(originals, tmp_path):
     data, whole = (shutil.copytree(originals["standalone"], tmp_path / name) for name in ("data", "whole"))
     corrupt_checkpoint(data)

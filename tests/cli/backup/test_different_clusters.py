@@ -36,6 +36,7 @@ def write_forms(folder, secret, zxid=1):
     return cluster_id.hex()
 
 
+@pytest.mark.tier("servers")
 @pytest.mark.parametrize("form", FORMS)
 def test_compare_warns_only_of_another_cluster(tmp_path, form):
     for name, secret, is_same in (("own", b"1", True), ("other", b"2", False), ("imported", b"", None)):

@@ -73,6 +73,7 @@ def ended(member: ServerProcess) -> int:
     return member.stop()
 
 
+@pytest.mark.tier("servers")
 def test_a_cell_goes_on_from_one_member(tmp_path: Path, capsys: Captured) -> None:
     cell = CellProcesses(tmp_path, lambda _number: TOML)
     first, second, third = cell
@@ -143,6 +144,7 @@ def test_a_cell_goes_on_from_one_member(tmp_path: Path, capsys: Captured) -> Non
             assert cell.leader() in (first, second)
 
 
+@pytest.mark.tier("servers")
 def test_a_member_of_a_cell_that_has_its_majority_is_refused(tmp_path: Path, capsys: Captured) -> None:
     """Whoever looks at one member that is down must not end the cell that goes on without it."""
     cell = CellProcesses(tmp_path, lambda _number: TOML)
@@ -228,6 +230,7 @@ def test_another_user_is_refused(tmp_path: Path, capsys: Captured) -> None:
     assert "run this command as that user" in capsys.readouterr().err
 
 
+@pytest.mark.tier("ci")
 def test_a_cell_of_one_needs_no_recovery(tmp_path: Path, capsys: Captured) -> None:
     cell = CellProcesses(tmp_path, lambda _number: TOML, size=1)
     with cell:

@@ -129,6 +129,7 @@ def test_a_first_list_that_suits_one_kind_of_client_gets_a_warning(capsys):
     assert "takes no TLS clients" in capsys.readouterr().err
 
 
+@pytest.mark.tier("servers", only=["True"])
 @pytest.mark.parametrize("is_unified", [True, False])
 def test_the_kinds_of_a_real_members_ports(tmp_path, is_unified):
     Znoded().ok("certs", tmp_path / "pki", "--hosts", "localhost")

@@ -121,6 +121,7 @@ def test_an_address_needs_no_scheme(ask: Ask, capsys: pytest.CaptureFixture[str]
     assert capsys.readouterr().err.startswith("http://127.0.0.1:")
 
 
+@pytest.mark.tier("servers")
 def test_who_reads_no_further_gets_no_traceback(tmp_path: Path) -> None:
     config = tmp_path / "member.toml"
     config.write_text("member = 1")

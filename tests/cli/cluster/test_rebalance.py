@@ -14,6 +14,8 @@ from tests.support.waiting import wait_until
 from znoded.recipes import FencedLock, Standing
 from znoded.testing import Cluster
 
+pytestmark = pytest.mark.tier("servers")
+
 
 @pytest.fixture(scope="module")
 def cluster():
@@ -76,6 +78,7 @@ def test_connections_are_spread_and_sessions_ephemerals_and_locks_are_kept(clust
     assert "a second signal" not in cluster[0].log(), "no member is stopping"
 
 
+@pytest.mark.tier("ci")
 def test_clients_that_know_one_member_are_reported(cluster):
     with ExitStack() as stack:
         for _ in range(2):
@@ -107,6 +110,7 @@ def test_it_needs_an_operator_and_members_that_exist(cluster):
     assert "there is no member 7" in znoded.fails("rebalance", "--data-dir", cluster[0].data_dir, 1, 7)
 
 
+@pytest.mark.tier("ci")
 def test_a_member_that_is_down_is_left_out_unless_its_port_is_silent(cluster):
     znoded, token = Znoded(admin_port=cluster[0].admin_port), ("--data-dir", cluster[0].data_dir)
     cluster[2].stop()

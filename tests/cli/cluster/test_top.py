@@ -23,6 +23,9 @@ from tests.support.waiting import wait_for_value, wait_until
 from tests.support.words import word
 from znoded.cli.cluster.top import NO_OPERATOR, PATH_HIDDEN
 
+pytestmark = pytest.mark.tier("servers")
+
+
 ODD = "/app/[bold]a\u202e b"
 
 

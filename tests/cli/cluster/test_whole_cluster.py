@@ -17,6 +17,8 @@ from znoded.admin.routes.client_addresses import MAX_SESSIONS
 from znoded.cli.connection.admin_client import admin_client
 from znoded.status.survey_messages import ANSWER_BYTES, MAX_QUERY_BYTES
 
+pytestmark = pytest.mark.tier("servers")
+
 
 @pytest.fixture(scope="module")
 def servers(tmp_path_factory):

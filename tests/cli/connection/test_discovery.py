@@ -266,6 +266,7 @@ def test_a_move_checks_the_options_of_its_source(production, trial):
         assert "different clusters" not in Znoded(each.address, each.admin_port).fails(*move)
 
 
+@pytest.mark.tier("ci")
 def test_a_long_wait_ends_when_the_server_hangs(start_server, monkeypatch):
     server = start_server("")
     monkeypatch.setattr(admin_listener, "TIMEOUT_S", 1)
@@ -351,6 +352,7 @@ def test_a_backup_of_another_cluster_gets_a_warning(production, trial, tmp_path)
     assert ["different clusters" in each for each in errors] == [True, False]
 
 
+@pytest.mark.tier("servers")
 def test_one_host_leads_to_the_other_members(tmp_path):
     with CellProcesses(tmp_path, lambda _number: "client.drain_ms = 0\n") as cell:
         leader = cell.leader()
@@ -377,6 +379,7 @@ def test_one_host_leads_to_the_other_members(tmp_path):
         assert "operator token" in Znoded(cell.addresses).fails("alarms", "clear", "--data-dir", named.data_dir)
 
 
+@pytest.mark.tier("ci")
 def test_both_ports_follow_renewed_certificates(tmp_path, tmp_path_factory):
     def renew(name):
         pki = Pki(tmp_path_factory.mktemp(name), f"{name}-ca")
@@ -403,6 +406,7 @@ def test_both_ports_follow_renewed_certificates(tmp_path, tmp_path_factory):
         server.kill()
 
 
+@pytest.mark.tier("servers")
 def test_a_member_that_is_cut_off_leads_to_the_others():
     with Cluster() as cluster:
         alone = next(each for each in cluster if each is not cluster.leader())

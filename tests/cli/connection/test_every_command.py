@@ -18,6 +18,9 @@ from znoded.cli import dispatch
 from znoded.cli.connection import admin_access, zk_client
 from znoded.cli.connection.options import connection_of
 
+pytestmark = pytest.mark.tier("servers")
+
+
 #: They work on this machine's files and processes. `pre-stop` and `migrate run` talk only to its own member.
 LOCAL = {"alarms compare", "certs", "check-config", "import", "init", "migrate run", "pre-stop", "proxy", "recover",
          "restore", "serve"}  # fmt: skip

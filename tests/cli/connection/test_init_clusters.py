@@ -9,6 +9,8 @@ from cryptography.x509 import load_pem_x509_certificate
 from tests.support.trial_machine import trial_machine
 from znoded.common.certificates import Pair, certificate_pem, issue, key_pem
 
+pytestmark = pytest.mark.tier("servers")
+
 
 @pytest.fixture
 def run(tmp_path):

@@ -10,6 +10,8 @@ from tests.support.server_process import ServerProcess
 from znoded.common.certificates import certificate_pem, issue, key_pem
 from znoded.testing.certificates import write
 
+pytestmark = pytest.mark.tier("servers")
+
 
 @pytest.fixture(scope="module")
 def server(tmp_path_factory):

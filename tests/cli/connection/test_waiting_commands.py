@@ -19,7 +19,10 @@ from tests.support.waiting import wait_until
 from znoded.admin.responses.discovery import LISTENERS
 from znoded.cli.connection.zk_client import Connection
 
-pytestmark = pytest.mark.skipif(sys.platform != "linux", reason="znoded lock needs Linux")
+pytestmark = [
+    pytest.mark.tier("servers"),
+    pytest.mark.skipif(sys.platform != "linux", reason="znoded lock needs Linux"),
+]
 ACTIVE = "/service/active__lock__0000000000"
 LOCK = "lock /service echo started"
 #: What each command prints before the change, and after it.

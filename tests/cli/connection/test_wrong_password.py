@@ -12,7 +12,10 @@ COMMANDS = ["ls /", "get /", "stat /", "tree /", "acl /", "locks /", "dump /", "
 COMMANDS += ["create /a", "set /a b", "rm /a", "rm --recursive /a"]
 FAILED = "authentication failed"
 #: Kazoo's thread would print its traceback.
-pytestmark = pytest.mark.filterwarnings("error::pytest.PytestUnhandledThreadExceptionWarning")
+pytestmark = [
+    pytest.mark.tier("servers"),
+    pytest.mark.filterwarnings("error::pytest.PytestUnhandledThreadExceptionWarning"),
+]
 
 
 @pytest.mark.parametrize("rule", [REQUIRED, ""], ids=["required", "optional"])
@@ -29,6 +32,7 @@ def test_a_wrong_password_is_one_line(tmp_path, rule):
             assert finish(right) == (0, "", "")
 
 
+@pytest.mark.tier("ci")
 def test_watch_ends_when_its_password_has_become_wrong(tmp_path):
     with (
         ServerProcess(tmp_path, REQUIRED + USERS) as server,

@@ -48,6 +48,7 @@ def znoded(server, client):
     return Znoded(server.address + client.chroot, server.admin_port)
 
 
+@pytest.mark.tier("test", page="operate/incidents.md")
 def test_it_shows_and_makes_every_kind_of_change_and_can_be_undone(znoded, client):
     for path, value in ("/a", b""), ("/a/null", None), ("/a/binary", b"\xff\0"), ("/a/b", b"1"), ("/a-b", b"other"):
         client.create(path, value)
@@ -80,6 +81,7 @@ def test_it_shows_and_makes_every_kind_of_change_and_can_be_undone(znoded, clien
     assert state(client) == changed
 
 
+@pytest.mark.tier("servers")
 def test_rm_prints_a_command_that_needs_no_environment(server, client):
     root = "/it's $(a) \u202e b"
     create_all(client, [root, f"{root}/w", *(f"{root}/w/{number}" for number in range(1010)), f"{root}/w-x"])
@@ -97,6 +99,7 @@ def test_rm_prints_a_command_that_needs_no_environment(server, client):
     assert bare.ok("dump", root, *hosts, *past, *ANN) == was
 
 
+@pytest.mark.tier("servers")
 @pytest.mark.parametrize("words", ["envi", "srvr"])
 def test_what_is_too_large_for_a_proxy_is_undone_at_a_member(start_server, tmp_path, words):
     feed = f"127.0.0.1:{free_port()}"
@@ -139,6 +142,7 @@ def test_from_a_backup(server, znoded, client, tmp_path):
     assert client.create("/a/item-", sequence=True) == "/a/item-0000000002"
 
 
+@pytest.mark.tier("servers")
 def test_a_tenant_over_tls_and_a_worker(tmp_path):
     files, port = make_certificates(tmp_path), free_port()
     tls = f'certificate = "{files.server_certificate}", private_key = "{files.server_key}"'
@@ -160,6 +164,7 @@ def test_a_tenant_over_tls_and_a_worker(tmp_path):
         assert znoded.ok("get", "/t/a/b", *hosts, *ANN) == "kept"
 
 
+@pytest.mark.tier("servers")
 def test_a_plan_and_at_show_the_time_and_the_revision_that_they_took(znoded, client):
     client.create("/a")
     then, changed = now(client), client.set("/a", b"new")
@@ -172,6 +177,7 @@ def test_a_plan_and_at_show_the_time_and_the_revision_that_they_took(znoded, cli
         assert re.search(rf"\({time_text(changed.mtime)} = \S+\+02:00 local time, \w+ ago\)", process.stdout.read())
 
 
+@pytest.mark.tier("servers")
 def test_deleted_only_from_a_backup_when_the_history_does_not_reach(forgetful, tmp_path):
     znoded, archive = Znoded(forgetful.address, forgetful.admin_port), tmp_path / "one.backup"
     with connected(forgetful.address) as client:

@@ -365,6 +365,7 @@ class TestHistoryLimit:
         for request in list(map(create, range(count))):
             request.get()
 
+    @pytest.mark.tier("servers")
     @pytest.mark.parametrize("shape", [(23, 100_000), (800, 3000), (800, 0, 1500), (600, 0, 0, 5000)], ids=str)
     def test_rm_warns_of_large_values_paths_and_acls(self, limited, znoded, client, shape):
         self.fill(client, *shape)

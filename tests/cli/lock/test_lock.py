@@ -22,6 +22,9 @@ from tests.support.server_process import ServerProcess
 from tests.support.waiting import InThread, wait_until
 from znoded.testing import Cluster
 
+pytestmark = pytest.mark.tier("servers")
+
+
 #: Runs the Python command line that follows, so that Kazoo tries the hosts in their order.
 IN_ORDER = "import random, sys; random.shuffle = len; code = sys.argv[3]; del sys.argv[1:4]; exec(code)"
 
@@ -32,6 +35,8 @@ def hosts(tmp_path_factory):
         yield server.address
 
 
+@pytest.mark.tier("ci", only=["test_a_holder_whose_znode_is_deleted_is_gone_before_the_next_starts"])
+@pytest.mark.tier("test", only=["test_the_command_gets_the_token_and_the_streams_and_its_status_is_passed_on"])
 class TestLock(LockCommand):
     def test_a_paused_command_ends_without_running_again(self, start, hosts, client):
         script = "trap 'echo ran' TERM CONT; echo $$ $PPID; read line"
@@ -54,6 +59,7 @@ class TestLock(LockCommand):
         for running in [InThread(lambda name=name: end(name)) for name in endings]:
             running.result()
 
+    @pytest.mark.tier("test")
     def test_a_chroot_without_a_parent_is_named(self, start, hosts):
         status, output, errors = finish(start(["echo", "ran"], hosts=f"{hosts}/company/billing"))
         assert (status, output, "chroot /company/billing " in errors) == (1, "", True)
@@ -69,6 +75,7 @@ class TestLock(LockCommand):
         (tmp_path / "plain").chmod(0o700)
         assert finish(start(["./plain"]))[0] == 3
 
+    @pytest.mark.tier("ci")
     def test_signals_are_passed_on(self, start, client, path):
         holder = start("trap 'echo usr1' USR1; trap 'echo int' INT; echo; while :; do sleep 0.02; done")
         holder.stdout.readline()
@@ -82,6 +89,7 @@ class TestLock(LockCommand):
             assert finish(process)[:2] == (-signal.SIGTERM, "")
         assert not client.get_children(path)
 
+    @pytest.mark.tier("test")
     def test_the_status_is_not_0_if_a_signal_has_ended_a_filter(self, start):
         """On a busy machine `znoded lock` may have exited before the signal, which then reaches nothing."""
         holder = start("exec 3<&0; (while kill -0 $$ 2>&-; do sleep 0.01; done; echo; cat <&3; echo whole) &")
@@ -90,10 +98,12 @@ class TestLock(LockCommand):
         holder.wait()
         assert finish(holder) in ((-signal.SIGTERM, "", ""), (0, "whole\n", ""))
 
+    @pytest.mark.tier("test")
     def test_ctrl_c_during_the_imports_ends_the_calling_script(self, start, tmp_path):
         (tmp_path / "kazoo.py").write_text("import os, signal; os.kill(os.getpid(), signal.SIGINT)")
         assert finish(start("echo ran", prefix=["env", "--default-signal"])) == (-signal.SIGINT, "", "")
 
+    @pytest.mark.tier("test")
     def test_a_waiter_that_is_killed_leaves_the_queue(self, start, client, path):
         with client.Lock(path):
             waiter = start("echo ran")
@@ -119,6 +129,7 @@ class TestLock(LockCommand):
             assert finish(start(SUCCESSOR))[0] == 0
             wait_until(lambda: "the command was stopped" in (tmp_path / "errors").read_text())
 
+    @pytest.mark.tier("ci")
     @pytest.mark.parametrize("victims", [["holder"], ["holder", "watchdog"], ["caller", "holder", "watchdog"]], ids=str)
     def test_the_command_ends_when_its_supervisors_are_killed(self, start, victims):
         """When all are killed, only the kernel is left to kill the command's process group."""
@@ -131,6 +142,7 @@ class TestLock(LockCommand):
             os.kill(pids[name], signal.SIGKILL)
         assert finish(process)[0] == (-signal.SIGKILL if "caller" in victims else 76)
 
+    @pytest.mark.tier("ci")
     def test_a_short_wait_passes_over_a_frozen_server(self, start, hosts):
         with Proxy(int(hosts.rpartition(":")[2])) as frozen:
             frozen.stall()
@@ -168,6 +180,7 @@ class TestInACluster(LockFixtures):
         assert int(out) > token
         assert finish(holder)[0] == 76
 
+    @pytest.mark.tier("ci")
     def test_a_command_outlives_a_failover_and_a_reconnect(self, znoded_cluster, start):
         holder = start("echo; cat; exit 3", timeout_s=120)
         holder.stdout.readline()
@@ -194,6 +207,7 @@ class TestInACluster(LockFixtures):
 
         wait_until(outlives)
 
+    @pytest.mark.tier("ci")
     def test_a_command_is_killed_when_its_session_is_expired(self, znoded_cluster, start, client, path):
         holder = start(STUBBORN)
         holder.stdout.readline()
@@ -201,6 +215,7 @@ class TestInACluster(LockFixtures):
         assert finish(holder)[0] == 76
 
 
+@pytest.mark.tier("test")
 @pytest.mark.parametrize("arguments", [["/a"], ["/", "--", "true"], ["/a", "--wait=-1", "--", "true"]])
 def test_wrong_usage(hosts, arguments):
     assert Znoded(hosts)("lock", *arguments).status == 2

@@ -17,6 +17,8 @@ from tests.cli.lock.lock_command import environment
 from tests.support.server_process import ServerProcess
 from tests.support.waiting import WAIT_TIMEOUT_S
 
+pytestmark = pytest.mark.tier("servers")
+
 
 class Case(NamedTuple):
     """`output` and `status` are the script's under `flock`. `ours` is the output where we differ on purpose."""

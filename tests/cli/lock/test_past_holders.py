@@ -92,6 +92,7 @@ def test_options_that_do_not_go_together_are_refused(scene, line):
     assert scene.znoded("locks", *line.split()).status == 2
 
 
+@pytest.mark.tier("ci")
 def test_the_rows_are_what_real_holders_saw(tmp_path):
     """Kazoo, the recipes and the HTTP client share one lock, and two clients of Kazoo a semaphore."""
     seen, port = [], free_port()

@@ -70,6 +70,7 @@ def test_paths(check, tmp_path, text, status, key):
     assert [path.name for path in tmp_path.iterdir()] == ["z.toml"]
 
 
+@pytest.mark.tier("servers")
 @each_path
 def test_the_start_fails_for_the_same_paths(check, text, status, key):
     check(text, "--file-only")

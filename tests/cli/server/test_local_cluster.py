@@ -38,6 +38,7 @@ def refused(directory, *options):
     return Znoded().fails("serve", "--members=3", "-d", directory, *options)
 
 
+@pytest.mark.tier("servers")
 def test_it_leaves_no_process_when_it_is_killed(tmp_path):
     (tmp_path / "common.toml").write_text('[words]\nallow = ["*"]\n')
     directory = tmp_path / "cluster"
@@ -52,6 +53,7 @@ def test_it_leaves_no_process_when_it_is_killed(tmp_path):
     assert "data of a single server" in refused(directory / "member-1" / "data", *ANY_PORTS)
 
 
+@pytest.mark.tier("servers")
 def test_it_outlives_a_member_and_starts_again_on_its_data(tmp_path):
     # Peer ports that stay reserved between the two runs, so that no other test takes them.
     LocalCluster.on_ports(tmp_path, [Ports(free_port(), free_port(), free_port()) for _ in range(3)])
@@ -87,6 +89,7 @@ def test_a_data_directory_that_is_a_file(tmp_path):
     assert f"{tmp_path}/file is not a directory" in refused(tmp_path / "file", *ANY_PORTS)
 
 
+@pytest.mark.tier("servers")
 def test_a_single_server_does_not_take_the_directory_of_a_cluster(tmp_path):
     LocalCluster.on_ports(tmp_path, [Ports(1, 2, 3)])
     with Znoded().process("serve", "-d", tmp_path, *ANY_PORTS) as process:

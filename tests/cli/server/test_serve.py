@@ -31,6 +31,7 @@ def server(tmp_path_factory):
         assert (process.communicate()[1], process.returncode) == ("", 0)
 
 
+@pytest.mark.tier("servers")
 def test_it_serves_where_it_says(server):
     hosts, page, *_ = server
     assert "zookeeper" in Znoded(hosts).json("ls", "--timeout=1m")
@@ -38,6 +39,7 @@ def test_it_serves_where_it_says(server):
         assert response.headers.get_content_type() == "text/html"
 
 
+@pytest.mark.tier("servers")
 def test_a_proxy_with_a_json_log(server):
     hosts, _, feed, _ = server
     options = ("--upstream", feed, "--client=127.0.0.1:0", "--admin=", "--log-format=json")
@@ -47,6 +49,7 @@ def test_a_proxy_with_a_json_log(server):
         assert Znoded(hosts).ok("get", "/by-proxy", "--timeout=1m") == "x"
 
 
+@pytest.mark.tier("servers")
 def test_a_busy_port_names_the_option_that_chooses_another(server, tmp_path):
     with Znoded().process("serve", "-d", tmp_path, "--client", server[0], "--admin=") as process:
         output = "".join(process.communicate())
@@ -55,6 +58,7 @@ def test_a_busy_port_names_the_option_that_chooses_another(server, tmp_path):
     assert "Traceback" not in output
 
 
+@pytest.mark.tier("ci")
 def test_get_loads_no_library_but_kazoo_and_click_and_none_of_the_server(server):
     """Imports are nearly all of its CPU time."""
     command = [sys.executable, "-X", "importtime", "-m", "znoded", "get", "/", "--hosts", server[0], "--timeout=1m"]

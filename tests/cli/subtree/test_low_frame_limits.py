@@ -5,6 +5,7 @@ import pytest
 from tests.cli.subtree.random_commands import RandomCommands
 
 
+@pytest.mark.tier("servers", only=["test_more_random_commands"])
 class TestLowFrameLimits(RandomCommands):
     @pytest.fixture(params=[1024, 4096, 65536])
     def frame_bytes(self, request):

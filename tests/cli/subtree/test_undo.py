@@ -44,6 +44,7 @@ def test_an_undo_fits_a_low_frame_limit_even_with_a_value_that_fills_it(
             assert state(client, "/a") == was
 
 
+@pytest.mark.tier("servers", only=["test_more_random_commands"])
 class TestWithHistory(UndoCommands, RandomCommands):
     def test_the_undo_of_rm_spares_a_restarted_application(self, znoded, client):
         client.create("/a", b"top", ONLY_ANN)
@@ -99,6 +100,7 @@ class TestWithHistory(UndoCommands, RandomCommands):
         Znoded().ok(*words[1:], "-y")
 
 
+@pytest.mark.tier("servers", only=["test_more_random_commands"])
 class TestWithoutHistory(Undos, RandomCommands):
     @pytest.fixture(autouse=True)
     def no_admin_listener(self, memory_server):

@@ -651,6 +651,7 @@ def test_the_unfinished_file_of_a_dump_is_a_gap(tmp_path):
     assert (list(source.gaps), values(source)) == (["/a/.znoded-dump.partial"], {"/a/whole": b"1"})
 
 
+@pytest.mark.tier("servers")
 class TestRealHooks:
     """git runs `apply` in a hook. The source `conf` has an ignored directory, and its file `top` has the value 1."""
 

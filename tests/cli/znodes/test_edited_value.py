@@ -103,6 +103,7 @@ def znoded():
         yield znoded
 
 
+@pytest.mark.tier("servers")
 @pytest.mark.parametrize(
     ("keys", "status", "stored"),
     [(b"", 1, "[1]"), (b"y\n", 0, "[2"), (b"\n", 0, "[3]"), (b"n\n", 1, "[1]"), (b"\x04", 130, "[1]")],

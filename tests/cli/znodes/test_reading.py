@@ -19,6 +19,7 @@ def hosts(memory_server):
     return memory_server.address
 
 
+@pytest.mark.tier("servers", only=["test_rm_of_many_children_of_which_one_has_its_own"])
 class TestOnZnoded(TreeCommands):
     pass
 

@@ -9,6 +9,8 @@ from tests.cli.znodes.subtree_commands import SubtreeCommands
 from tests.cli.znodes.tree_commands import TreeCommands
 from tests.support.server_process import ServerProcess
 
+pytestmark = pytest.mark.tier("servers")
+
 
 @pytest.fixture(scope="module")
 def hosts(tmp_path_factory):

@@ -24,6 +24,7 @@ def server(tmp_path_factory):
         yield process
 
 
+@pytest.mark.tier("ci", only=["test_watch_prints_a_burst_in_order_and_no_value_of_another_change"])
 class TestOnZnoded(WatchCommands):
     replays_watches = True
 
@@ -31,6 +32,7 @@ class TestOnZnoded(WatchCommands):
     def hosts(self, server):
         return server.address
 
+    @pytest.mark.tier("ci")
     def test_an_empty_answer_for_a_mistyped_path_gets_a_hint(self, server, chrooted, client):
         znoded, then = Znoded(chrooted, server.admin_port), client.exists("/").czxid
         client.create("/app/orders", makepath=True)
@@ -73,6 +75,7 @@ class TestOnZnoded(WatchCommands):
         with pytest.raises(ClickException, match="authentication failed"):
             get_late()
 
+    @pytest.mark.tier("ci")
     def test_an_ephemeral_lasts_until_its_session_is_expired(self, server, chrooted, client):
         znoded = Znoded(chrooted, server.admin_port)
         with znoded.process("create", "-e", "/e") as process:
@@ -84,6 +87,7 @@ class TestOnZnoded(WatchCommands):
             assert process.wait(60) == 1
         assert client.exists("/e") is None
 
+    @pytest.mark.tier("ci")
     def test_termination_a_closed_pipe_and_completion(self, znoded, client):
         with znoded.process("create", "-e", "/e") as process:
             process.stdout.readline()
@@ -146,6 +150,7 @@ def test_a_server_that_is_down():
     assert "expected HOST:PORT" in Znoded(f"{address}x").fails("ls")
 
 
+@pytest.mark.tier("ci")
 def test_watch_goes_on_after_a_restart(start_server):
     server = start_server()
     znoded = Znoded(server.address)
@@ -159,6 +164,7 @@ def test_watch_goes_on_after_a_restart(start_server):
         assert process.wait(60) == 0
 
 
+@pytest.mark.tier("ci")
 def test_mutual_tls(start_server, tmp_path):
     files, port = make_certificates(tmp_path), free_port()
     start_server(
@@ -173,6 +179,7 @@ def test_mutual_tls(start_server, tmp_path):
     assert "cannot load" in znoded.fails("ls", "--tls-ca", tmp_path / "absent")
 
 
+@pytest.mark.tier("servers")
 def test_more_children_than_one_page(server):
     znoded, count = Znoded(server.address, server.admin_port), 10_500
     znodes = {f"/wide/{number}": "" for number in range(count)}

@@ -6,6 +6,8 @@ from tests.cli.running import Znoded, connected, line_with
 from tests.cli.znodes.user_programs import REPORT, UserPrograms, editing, finish
 from znoded.testing import Cluster, Server
 
+pytestmark = pytest.mark.tier("servers")
+
 
 @pytest.fixture(scope="module")
 def hosts():
@@ -13,6 +15,8 @@ def hosts():
         yield server.hosts
 
 
+@pytest.mark.tier("servers", only=["test_a_terminated_watch_stops_its_commands_children"])
+@pytest.mark.tier("ci")
 class TestOnZnoded(UserPrograms):
     pass
 

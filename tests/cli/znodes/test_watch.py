@@ -20,6 +20,8 @@ from znoded.cli.znodes import recursive_watch
 from znoded.cli.znodes.watch import Watcher
 from znoded.testing import Cluster
 
+pytestmark = pytest.mark.tier("servers")
+
 
 @pytest.fixture(scope="module")
 def server(tmp_path_factory):

@@ -8,6 +8,8 @@ from tests.cli.running import Znoded, line_with
 from tests.cli.znodes.user_programs import REPORT
 from znoded.testing import Server
 
+pytestmark = pytest.mark.tier("servers")
+
 
 @pytest.fixture(scope="module")
 def server():

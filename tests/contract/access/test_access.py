@@ -53,6 +53,7 @@ def test_a_call_keeps_the_properties(call):
     check_generated(call, SEEDS)
 
 
+@pytest.mark.tier("ci")
 @each_call(lambda call: call.must_succeed)
 def test_nothing_is_refused_on_an_open_tree(call):
     require_success(call, all_open, [5])
@@ -63,6 +64,7 @@ def test_the_owner_restores_a_whole_protected_subtree(call):
     require_success(call, owned, range(3))
 
 
+@pytest.mark.tier("units")
 @each_call()
 def test_many_seeds(call):
     check_generated(call, MANY_SEEDS)

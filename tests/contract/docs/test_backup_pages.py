@@ -14,6 +14,9 @@ from tests.member.backup.clients import TIMEOUT_S, connected, token
 from tests.support.cluster_processes import CellProcesses
 from tests.support.server_process import ServerProcess
 
+pytestmark = pytest.mark.tier("servers")
+
+
 TOML = '[auth]\nsuper_digest = "super:D/InIHSb7yEEbrWz8b9l71RjZJU="\n[cluster]\nheartbeat_ms = 50\nelection_ms = 500\n'
 
 
@@ -66,6 +69,7 @@ def test_backup_and_restore(tmp_path: Path) -> None:
     assert ["spare.example" in block for block in page.not_run | reference.not_run] == [True, True]
 
 
+@pytest.mark.tier("test", page="operate/disaster-recovery.md")
 def test_disaster_recovery(tmp_path: Path) -> None:
     page = ShellBlocks("operate/disaster-recovery.md")
     with CellProcesses(tmp_path, lambda _number: TOML) as cell, connected(cell[2].address) as client:
@@ -78,6 +82,7 @@ def test_disaster_recovery(tmp_path: Path) -> None:
         assert token(client) > before + (1 << 40)
 
 
+@pytest.mark.tier("test", page="operate/resizing.md")
 def test_a_standalone_server_grows_to_three_and_loses_nothing(tmp_path: Path) -> None:
     cell = CellProcesses(tmp_path, lambda _number: TOML)
     alone = ServerProcess(tmp_path, port=cell[1].port)

@@ -2,6 +2,8 @@
 
 import re
 
+import pytest
+
 from tests.support.bundles import PAGE, Operator
 from znoded.command import main
 from znoded.config import load_toml
@@ -15,6 +17,7 @@ def test_the_zones_are_usable(tmp_path):
     assert load_toml(str(tmp_path / "member-1/znoded.toml")).zone == "a"
 
 
+@pytest.mark.tier("test", page="operate/cluster.md")
 def test_a_trial_runs_in_place_and_takes_another_member_and_a_proxy(tmp_path):
     with Operator(tmp_path) as operator:
         audit = """sed -i '1a audit = {enabled = true, file = "audit.log"}' trial/*/znoded.toml\n"""

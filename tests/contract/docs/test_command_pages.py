@@ -39,6 +39,7 @@ def check_nested_command(page, cell, directory):
             watch.terminate()
 
 
+@pytest.mark.tier("servers")
 def test_command_line(cell, tmp_path, monkeypatch):
     page, znoded = ShellBlocks("reference/command-line.md"), Znoded(cell.addresses, cell[0].admin_port)
     for name, value in znoded.environment.items():
@@ -91,6 +92,7 @@ def test_command_line(cell, tmp_path, monkeypatch):
     assert not page.not_run
 
 
+@pytest.mark.tier("servers")
 def test_failover_drill(cell):
     page, znoded = ShellBlocks("operate/failover-drill.md"), Znoded(admin_port=cell[0].admin_port)
     places, profile = {"drill": "drill --observe 2 --timeout 30"}, profile_of(cell[0], cell.addresses)
@@ -109,6 +111,7 @@ def test_failover_drill(cell):
     assert not page.not_run
 
 
+@pytest.mark.tier("test", page="operate/failover-drill.md")
 def test_the_probe_outlives_an_outage_and_exports_it(start_server):
     server, address = start_server(), f"127.0.0.1:{free_port()}"
     with Znoded(server.address).process("drill", "--probe", "--json", "--interval", 0.1, "--listen", address) as probe:

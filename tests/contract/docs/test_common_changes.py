@@ -16,6 +16,9 @@ from kazoo.security import make_acl
 from tests.layout import PACKAGE, ROOT
 from znoded.testing import Server
 
+pytestmark = pytest.mark.tier("ci")
+
+
 SECRET = "a-secret-of-forty-characters-or-so-12345"
 CONFIG = {"auth": {"tokens": {"ann": SECRET}}, "limits": {"ephemerals_per_session": 2, "watch_path_bytes": 10}}
 

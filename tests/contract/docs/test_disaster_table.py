@@ -15,6 +15,9 @@ from tests.support.server_process import ROOT, ServerProcess
 from tests.support.waiting import wait_for_text, wait_until
 from tests.zab_raft.damage import is_noted, lose_log_tail
 
+pytestmark = pytest.mark.tier("servers")
+
+
 PAGE = "operate/disaster-recovery.md"
 #: No checkpoint has the writes that the damage takes.
 TOML = "[log]\ncheckpoint_interval_ms = 3600000\nsegment_bytes = 1048576\n"

@@ -22,6 +22,7 @@ def server():
         yield server
 
 
+@pytest.mark.tier("test", page="develop/service-discovery.md")
 def test_the_examples_find_their_instances(server, capsys):
     for block in re.findall(r"^```python\n(.*?)^```$", PAGE, re.M | re.S):
         exec(block.replace("127.0.0.1:2181", server.hosts).replace("127.0.0.1:2380", server.api_hosts), {})

@@ -15,6 +15,7 @@ PAGE = ROOT / "docs" / "develop/fencing.md"
 ADDRESS = "127.0.0.1:2181"
 
 
+@pytest.mark.tier("test", page="develop/fencing.md")
 def test_the_blocks_run_and_do_what_the_page_says(
     start_server: Callable[..., ServerProcess],
     tmp_path: Path,

@@ -7,12 +7,16 @@ import threading
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager
 
+import pytest
 from kazoo.security import OPEN_ACL_UNSAFE, make_acl, make_digest_acl
 
 from tests.cli.running import Znoded, connected
 from tests.contract.docs.shell_blocks import ShellBlocks, profile_of
 from tests.support.cluster_processes import CellProcesses
 from tests.support.waiting import wait_until
+
+pytestmark = pytest.mark.tier("servers")
+
 
 FACTS = ["session", "ended", "cause", "logins", "address", "server", "timeout", "held"]
 GROUPS, ORDERS = 100, 99

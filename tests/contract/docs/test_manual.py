@@ -44,6 +44,7 @@ def test_all_pages_and_sample_files_name_the_same_data_directory():
     assert [(file, path) for file, path in named if path != "/var/lib/znoded/data"] == []
 
 
+@pytest.mark.tier("ci")
 def test_troubleshooting_quotes_real_messages():
     nodes = (node for path in SOURCES for node in ast.walk(ast.parse(path.read_text())))
     texts = "\n".join(str(node.value) for node in nodes if isinstance(node, ast.Constant))

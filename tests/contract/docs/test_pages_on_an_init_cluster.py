@@ -12,6 +12,9 @@ from tests.contract.docs.shell_blocks import ShellBlocks
 from tests.support.server_process import ROOT
 from tests.support.trial_machine import trial_machine
 
+pytestmark = pytest.mark.tier("servers")
+
+
 THREE = "for n in 1 2 3; do start member-$n; done; soon znoded status"
 
 

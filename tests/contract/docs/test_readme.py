@@ -7,7 +7,12 @@ import subprocess
 import sys
 from pathlib import Path
 
+import pytest
+
 from tests.support.server_process import ROOT
+
+pytestmark = pytest.mark.tier("servers")
+
 
 README = (ROOT / "README.md").read_text()
 BLOCKS = re.findall(r"(?ms)^```(?:sh|text)\n(.*?)^```$", README)

@@ -18,6 +18,9 @@ from tests.support.server_process import ROOT, ServerProcess, free_port
 from tests.support.waiting import wait_until
 from znoded.command import main
 
+pytestmark = pytest.mark.tier("servers")
+
+
 PAGE = "".join((ROOT / "docs" / each).read_text() for each in ("operate/resizing.md", "reference/without-init.md"))
 THREE, FIVE, REPLACED, MOVED = re.findall(r"```properties\n(.*?)```", PAGE, re.DOTALL)
 ADD, REMOVE, REPLACE = re.findall(r"^znoded members \w.*", PAGE, re.MULTILINE)

@@ -5,8 +5,13 @@ import socket
 import ssl
 from contextlib import ExitStack, suppress
 
+import pytest
+
 from tests.support.bundles import INSTALL_MEMBERS, RENEW, Operator
 from tests.support.waiting import wait_until
+
+pytestmark = pytest.mark.tier("servers")
+
 
 INSTALL = "tar -c {0} | ssh zk{1}.example 'tar -x && sudo sh {0}/install.sh'"
 #: A connect request for a session of 40 s.

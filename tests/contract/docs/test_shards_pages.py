@@ -9,6 +9,7 @@ import sys
 from contextlib import closing
 
 import psutil
+import pytest
 
 from tests.cli.running import connected
 from tests.support.server_process import ROOT, free_port
@@ -23,6 +24,7 @@ def python_blocks(page):
     return re.findall(r"^```python\n(.*?)^```$", page, re.M | re.S)
 
 
+@pytest.mark.tier("test", page="develop/shards.md")
 def test_the_leader_and_the_worker_run(znoded_server, capsys):
     """Each example ends after a second. Here it ends once its tasks have printed."""
     page, printed = (ROOT / "docs/develop/shards.md").read_text(), []
@@ -51,6 +53,7 @@ def test_the_page_of_the_service_is_short_and_shows_its_files():
     assert len(SERVICE_PAGE.split()) <= 600
 
 
+@pytest.mark.tier("test", page="develop/whole-service.md")
 def test_the_test_of_the_service_passes(tmp_path):
     (tmp_path / "pytest.ini").touch()
     command = [sys.executable, "-m", "pytest", "-c", "pytest.ini", "--rootdir=.", "-p", "no:cacheprovider", SERVICE]
@@ -58,6 +61,7 @@ def test_the_test_of_the_service_passes(tmp_path):
     assert "1 passed" in done.stdout, done.stdout + done.stderr
 
 
+@pytest.mark.tier("servers")
 def test_three_processes_of_uvicorn_share_the_work(znoded_server, tmp_path):
     port, log = free_port(), tmp_path / "log"
     environment = {**os.environ, "CLUSTER": znoded_server.api_hosts, "UVICORN_PORT": str(port)}

@@ -12,6 +12,9 @@ from tests.support.server_process import ROOT
 from tests.tenants.harness import identity
 from znoded.tree.tenants.policy import parse_policy
 
+pytestmark = pytest.mark.tier("servers")
+
+
 SUPER = "--auth", "digest:super:pw"
 
 

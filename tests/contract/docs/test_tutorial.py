@@ -10,6 +10,8 @@ import urllib.request
 from contextlib import closing
 from pathlib import Path
 
+import pytest
+
 from tests.support.server_process import ROOT
 from tests.support.waiting import wait_until
 from znoded.testing import Cluster
@@ -67,6 +69,7 @@ def holders(page):
     ]
 
 
+@pytest.mark.tier("test", page="start/tutorial.md")
 def test_a_new_user_sees_a_watch_a_fenced_lock_and_a_failover(tmp_path):
     serve, connect, store, watch, change, fence, hold, status, kill, stop = BLOCKS
     with closing(Terminal(tmp_path / "first")) as first, closing(Terminal(tmp_path / "second")) as second:
@@ -106,6 +109,7 @@ def test_a_new_user_sees_a_watch_a_fenced_lock_and_a_failover(tmp_path):
         wait_until(lambda: not holders(survivor))
 
 
+@pytest.mark.tier("test", page="develop/testing.md")
 def test_the_readme_example_of_the_fixture():
     (block,) = re.findall(r"^```python\n(.*?)^```$", (ROOT / "README.md").read_text(), re.MULTILINE | re.DOTALL)
     names = {}

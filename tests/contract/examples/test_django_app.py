@@ -19,6 +19,9 @@ from kazoo.client import KazooClient
 from tests.support.server_process import ROOT
 from tests.support.waiting import WAIT_TIMEOUT_S, wait_until
 
+pytestmark = pytest.mark.tier("servers")
+
+
 WORKERS = 2
 
 

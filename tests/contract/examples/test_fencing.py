@@ -16,6 +16,9 @@ import pytest
 from tests.support.server_process import ROOT
 from znoded.testing import Server
 
+pytestmark = pytest.mark.tier("ci")
+
+
 WORKER = ROOT / "examples" / "fencing" / "worker.py"
 TIMEOUT_S = 30
 

@@ -31,11 +31,15 @@ def driver(parts, tmp_path_factory):  # noqa: F811
         yield driver
 
 
+@pytest.mark.tier("servers")
+@pytest.mark.tier("ci", only=["changed ACL: refusals", "failover: steps", "planned restart: clients"])
 @pytest.mark.parametrize("scene", scenes(PYTHON))
 def test_python(scene, tmp_path):
     play(scene, {library: library for library in PYTHON}, tmp_path)
 
 
+@pytest.mark.tier("interop")
+@pytest.mark.tier("ci", only=["failover: clients"])
 @pytest.mark.interop
 @pytest.mark.parametrize("scene", scenes([Java]))
 def test_java(scene, driver, tmp_path):

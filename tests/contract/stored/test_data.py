@@ -59,6 +59,19 @@ def test_a_backup_reads_whole(tmp_path, version, kind):
         assert_is_whole(tmp_path / source, report)
 
 
+@pytest.mark.tier(
+    "ci",
+    only=[
+        "0.2-cluster",
+        "0.3-cluster",
+        "0.4-cluster",
+        "0.5-cluster",
+        "0.6-cluster",
+        "0.7-cluster",
+        "0.8-cluster",
+        "0.9-cluster",
+    ],
+)
 @pytest.mark.parametrize("kind", KINDS)
 @pytest.mark.parametrize("version", releases())
 def test_servers_go_on_from_killed_directories(tmp_path, version, kind):

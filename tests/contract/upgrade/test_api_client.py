@@ -12,6 +12,9 @@ import pytest
 from tests.contract.upgrade.conftest import toml
 from tests.support.server_process import ServerProcess
 
+pytestmark = pytest.mark.tier("releases")
+
+
 PROGRAM = """
 import asyncio, sys
 sys.path.append(sys.argv[3])  # for h11

@@ -18,6 +18,8 @@ from tests.member.installed import (
 from tests.support.server_process import ServerProcess, free_port
 from znoded.common.bootstrap_marks import BOOTSTRAP, FIRST_START
 
+pytestmark = pytest.mark.tier("releases")
+
 
 @pytest.mark.parametrize("old", [1, 3])
 def test_either_release_may_be_the_one_that_bootstraps(tmp_path, old_python, old):

@@ -19,6 +19,9 @@ from znoded.tree.history.segment import LOOSE_TABLES
 from znoded.tree.tables import NODES
 from znoded.zab_raft.storage.checkpoint import Checkpoint
 
+pytestmark = pytest.mark.tier("releases")
+
+
 ROLES = {1: "voter", 2: "voter", 3: "voter", 4: "learner"}
 
 

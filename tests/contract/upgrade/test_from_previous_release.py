@@ -20,6 +20,8 @@ from tests.support.waiting import wait_until
 from znoded.common.feature_level import CURRENT
 from znoded.zab_raft.storage.directory import read_meta
 
+pytestmark = pytest.mark.tier("releases")
+
 
 def test_every_block_of_the_page_is_one_that_a_test_runs() -> None:
     assert set(page.blocks()) == {"Before you upgrade", "Standalone", "A cluster", "Stored formats"}
@@ -50,6 +52,7 @@ def test_standalone_upgrades_as_the_page_says(old_server: ServerProcess, old_pyt
     stored.check(old_server.address, api_port)
 
 
+@pytest.mark.tier("ci", only=["leader last"])
 @pytest.mark.parametrize("leader_first", [False, True], ids=["leader last", "leader first"])
 def test_rolling_upgrade_under_writes(
     old_cluster: CellProcesses, old_proxies: list[ProxyProcess], old_python: Path, api_port: int, leader_first: bool

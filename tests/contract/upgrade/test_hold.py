@@ -19,6 +19,8 @@ from tests.support.waiting import wait_until
 from znoded.common.feature_level import CURRENT
 from znoded.service import HOLD_VARIABLE
 
+pytestmark = pytest.mark.tier("releases")
+
 
 def status(server):
     """The feature level and the phase of the upgrade."""

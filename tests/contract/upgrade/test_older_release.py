@@ -11,6 +11,8 @@ from tests.support.cluster_processes import CellProcesses
 from tests.support.proxy_process import ProxyProcess
 from tests.support.waiting import wait_until
 
+pytestmark = pytest.mark.tier("releases")
+
 
 def names_both_ways(server):
     return any("stop all" in line and "through 0.10.0" in line for line in server.log().lower().splitlines())

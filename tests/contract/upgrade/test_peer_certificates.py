@@ -1,10 +1,15 @@
 """Certificates that do not name the members' hosts: a cluster that 0.1 created warns, a new one refuses."""
 
+import pytest
+
 from tests.contract.stored.fixtures import unpack
 from tests.contract.upgrade.workload import connected
 from tests.support.cluster_processes import CellProcesses
 from tests.support.waiting import wait_until
 from znoded.command import main
+
+pytestmark = pytest.mark.tier("releases")
+
 
 MISMATCH = "the certificate of member 3 is for billing.invalid, not for its host 127.0.0.1"
 

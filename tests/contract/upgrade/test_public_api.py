@@ -9,6 +9,9 @@ import pytest
 from tests.contract.upgrade.conftest import COMMITS, LAST, check_out
 from tests.support.server_process import ROOT
 
+pytestmark = pytest.mark.tier("ci")
+
+
 #: The changes that were made on purpose, as `describe` words them. Each has a step in the upgrade notes.
 INTENDED = set()
 

@@ -5,6 +5,9 @@ import pytest
 from tests.contract.upgrade.conftest import COMMITS, LAST
 from tests.methods.replay.compare import differences, logs_of, release
 
+pytestmark = pytest.mark.tier("releases")
+
+
 #: Writes with no feature, with ACLs, with quotas and tenants, with limits, and with all of them.
 SEEDS = (0, 1, 6, 8, 15)
 
@@ -15,6 +18,7 @@ def last_release():
         yield level_and_replays
 
 
+@pytest.mark.tier("ci")
 def test_state_replies_and_events_are_those_of_the_last_release(last_release):
     level, replays = last_release
     assert differences(logs_of(SEEDS, level), replays[:1]) == []

@@ -6,8 +6,12 @@ import json
 import urllib.request
 from contextlib import ExitStack
 
+import pytest
+
 from tests.support.server_process import ServerProcess, free_port
 from tests.support.waiting import wait_until
+
+pytestmark = pytest.mark.tier("releases")
 
 
 def voters(server):

@@ -13,6 +13,9 @@ from tests.support.proxy_process import ProxyProcess
 from tests.support.waiting import wait_until
 from znoded.common.feature_level import CURRENT, Level
 
+pytestmark = pytest.mark.tier("releases")
+
+
 LIMITS = "/zookeeper/quota/billing/zookeeper_limits"
 
 

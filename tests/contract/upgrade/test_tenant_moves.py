@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import pytest
+
 from tests.cli.running import Znoded
 from tests.contract.upgrade.conftest import hold
 from tests.contract.upgrade.members import have_one_digest, metric, restart
@@ -10,6 +12,8 @@ from tests.support.server_process import ServerProcess
 from tests.support.waiting import wait_until
 from tests.tenants.moves.processes import AUTH, TOML, sides
 from znoded.common.feature_level import CURRENT
+
+pytestmark = pytest.mark.tier("releases")
 
 
 def test_a_move_waits_for_the_last_member(tmp_path, old_python):

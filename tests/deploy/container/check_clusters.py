@@ -18,6 +18,9 @@ from tests.support.pki import Pki
 from tests.support.server_process import ROOT
 from tests.support.waiting import wait_until
 
+pytestmark = pytest.mark.tier("containers")
+
+
 #: PID 1 of a namespace of its own, as in a container.
 AS_PID_1 = ("unshare", "--pid", "--mount-proc", "--fork")
 

@@ -19,6 +19,9 @@ from tests.process.twistd import TIMEOUT_S, client, running
 from tests.support.server_process import ROOT
 from tests.support.waiting import wait_until
 
+pytestmark = pytest.mark.tier("containers")
+
+
 BUILD = ["build", "--format=docker", "--pull-never", "--isolation=chroot"]
 
 

@@ -6,8 +6,13 @@ import re
 import shutil
 import subprocess
 
+import pytest
+
 from tests.deploy.container.base import BASE, SYSTEMD_PACKAGES, WHEELS, run
 from tests.support.server_process import ROOT
+
+pytestmark = pytest.mark.tier("containers")
+
 
 NSPAWN = ["systemd-nspawn", "--quiet", "--register=no", "--keep-unit", "--private-network", "--link-journal=no"]
 #: Runs in the booted machine, in the checkout, with the manual's commands in the middle.

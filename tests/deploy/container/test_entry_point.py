@@ -15,6 +15,8 @@ from tests.support.server_process import free_port
 from tests.support.waiting import wait_until
 from znoded.common.volume import KEEP_LOG_FILE
 
+pytestmark = pytest.mark.tier("servers")
+
 
 def on_loopback(port):
     return {"ZOO_PORT": str(port), "ZOO_CFG_EXTRA": "clientPortAddress=127.0.0.1", "ZOO_ADMINSERVER_ENABLED": "false"}
@@ -44,6 +46,7 @@ def test_it_serves_zookeepers_volumes_and_stops_cleanly(tmp_path):
     assert (stopped.returncode, stopped.stderr) == (1, f"znoded: no answer from 127.0.0.1:{port}: Connection refused\n")
 
 
+@pytest.mark.tier("test", page="operate/containers.md")
 def test_bitnamis_users_are_the_only_ones_who_reach_a_new_tree(tmp_path):
     logins = {"ZOO_ENABLE_AUTH": "yes", "ZOO_SERVER_USERS": "app", "ZOO_SERVER_PASSWORDS": "secret"}
     container = Container(tmp_path, on_loopback(port := free_port()) | logins)

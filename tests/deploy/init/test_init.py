@@ -29,6 +29,7 @@ def test_each_bundle_has_only_its_own_key_and_is_usable_wherever_it_is(tmp_path,
         assert ("znoded proxy --config" in (bundle / "znoded.service").read_text()) == (name == "proxy-1")
 
 
+@pytest.mark.tier("servers")
 def test_the_installer_starts_a_server_only_once_its_paths_are_there(tmp_path):
     install = "tar -c member-1 | ssh zk1.example 'tar -x && sudo sh member-1/install.sh'"
     with Operator(tmp_path) as operator:
@@ -48,6 +49,7 @@ def test_an_option_s_path_starts_at_the_working_directory(tmp_path, monkeypatch)
     assert load_toml("c/member-1/znoded.toml", {"data_dir": "other"}).data_dir == f"{tmp_path}/other"
 
 
+@pytest.mark.tier("ci")
 @pytest.mark.parametrize("hosts", ["a,b,c,d", "d", "d,c,b,a", "a,d"])
 def test_a_second_run_adds_a_host_and_replaces_nothing(tmp_path, capsys, hosts):
     init(tmp_path, "--hosts a+10.0.0.1,b,c --zones x,y,z")

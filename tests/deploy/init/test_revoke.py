@@ -92,6 +92,7 @@ def test_a_list_of_openssl_is_continued_and_openssl_reads_the_result(directory):
     assert [openssl(verify.format(name)) for name in ("admin", "app", "member-1/member-1")] == [2, 2, 0]
 
 
+@pytest.mark.tier("servers")
 def test_the_installer_loses_no_revocation(directory, tmp_path):
     install = "tar -c member-1 | ssh a 'touch journal && tar -x && sudo sh member-1/install.sh'"
     etc, other = tmp_path / "machines/a/etc/znoded", OtherCa(tmp_path, "other")

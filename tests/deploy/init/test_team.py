@@ -12,7 +12,7 @@ from tests.systems.ansible.manual import CHANGES, GIT_USER, blocks
 from znoded.deploy.init import pki
 from znoded.deploy.init.preview import preview
 
-pytestmark = pytest.mark.skipif(not shutil.which("git"), reason="needs git")
+pytestmark = [pytest.mark.tier("ci"), pytest.mark.skipif(not shutil.which("git"), reason="needs git")]
 HERE, HISTORY = Path(), Path("member-1/history")
 
 

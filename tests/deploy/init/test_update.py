@@ -19,6 +19,9 @@ from znoded.config import load_toml
 from znoded.deploy.init import pki
 from znoded.deploy.init.pki import Pki
 
+pytestmark = pytest.mark.tier("ci")
+
+
 HERE = Path()
 
 
@@ -67,6 +70,7 @@ def test_the_example_of_the_reference_works():
     assert Path("billing.p12").exists()
 
 
+@pytest.mark.tier("test", page="operate/changes.md")
 def test_all_lists_follow_the_members_and_keys_and_numbers_stay(capsys):
     before = contents(HERE)
     edit("admin.toml", "tls_ca", "timeout = 30\ntls_ca")
@@ -189,6 +193,7 @@ def test_each_step_of_a_new_ca_works_with_the_one_before():
     assert run("certs . --renew") == run("certs . --revoke app") == 0
 
 
+@pytest.mark.tier("units")
 def test_an_interrupted_signing_is_completed(tmp_path_factory, monkeypatch):
     assert run("certs . --new-ca trust") == update() == 0
     write_file = pki.write_file

@@ -8,6 +8,9 @@ import pytest
 from tests.deploy.init.directory import add, edit, run, update
 from tests.support.bundles import Operator
 
+pytestmark = pytest.mark.tier("servers")
+
+
 ETC, DATA = "../machines/m/etc/znoded", "../machines/m/var/lib/znoded/data"
 SYSTEMCTL = """#!/bin/sh
 case $1 in

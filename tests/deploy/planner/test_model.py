@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import pytest
+
 from tests.deploy.planner.advice import ADVICE
 from tests.deploy.planner.histories import run_history
 
@@ -14,5 +16,6 @@ def test_histories_keep_the_invariants_and_follow_every_refusal():
     assert refusals_in(range(700)) == ADVICE.keys()
 
 
+@pytest.mark.tier("units")
 def test_thousands_of_histories():
     assert refusals_in(range(700, 6000)) == ADVICE.keys()

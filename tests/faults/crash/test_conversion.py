@@ -18,6 +18,9 @@ from znoded.zab_raft.storage.files import with_checksum
 from znoded.zab_raft.storage.log import Log
 from znoded.zab_raft.storage.recovery import Recovery
 
+pytestmark = pytest.mark.tier("crash")
+
+
 SEGMENT_BYTES = 512
 TERM = 3
 COMMANDS = [b"%d " % number * 10 for number in range(12)]

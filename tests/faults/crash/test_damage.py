@@ -47,6 +47,7 @@ def test_member_starts_on_the_undamaged_directory(data_dir: Path) -> None:
     assert commands_in(data_dir) == COMMANDS
 
 
+@pytest.mark.tier("ci")
 def test_any_flipped_bit_before_the_last_record_is_refused_with_file_and_offset(data_dir: Path) -> None:
     *full, last = segments(data_dir)
     for path in [*full, last]:

@@ -17,6 +17,9 @@ from znoded.zab_raft.storage import checkpoint as checkpoint_module
 from znoded.zab_raft.storage import increment as increment_module
 from znoded.zab_raft.storage.checkpoint import Checkpoint
 
+pytestmark = pytest.mark.tier("crash")
+
+
 SEGMENT_BYTES = 1024
 
 
@@ -86,6 +89,7 @@ def directories(quick_path: Path) -> Callable[[], Path]:
     return fresh
 
 
+@pytest.mark.tier("test")
 def test_recording_holds_what_it_is_about(recording: Recording) -> None:
     kinds = {operation.kind for operation in recording.operations}
     assert kinds == {"create", "allocate", "write", "sync", "rename", "remove", "sync_directory", "commit"}

@@ -12,6 +12,9 @@ from tests.support.codec import CREATE, create_body
 from tests.support.server_process import ServerProcess
 from tests.support.socket_client import RawClient
 
+pytestmark = pytest.mark.tier("crash")
+
+
 FAILING_DISK = """
 import errno, os, sys
 write, sync = os.pwritev, os.fdatasync

@@ -103,6 +103,7 @@ def operations_of_a_life(path: Path) -> int:
     return files.operations
 
 
+@pytest.mark.tier("crash")
 @pytest.mark.parametrize("code", [errno.EIO, errno.ENOSPC])
 def test_operation_that_fails_once_never_costs_an_acknowledged_command(quick_path: Path, code: int) -> None:
     poisoned = went_on = refused = 0

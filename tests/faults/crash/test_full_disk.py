@@ -31,6 +31,7 @@ def fill_until_refused(member: JournalMember, command: bytes) -> int:
     return taken
 
 
+@pytest.mark.tier("ci")
 def test_full_disk_refuses_writes_and_recovers_by_itself(disk: Path) -> None:
     ballast = disk / "ballast"
     ballast.write_bytes(bytes(DISK_BYTES - (4 << 20)))
@@ -60,6 +61,7 @@ def test_member_starts_on_a_disk_that_others_filled(disk: Path) -> None:
     assert len(commands_in(disk / "data")) == 11
 
 
+@pytest.mark.tier("ci")
 def test_member_starts_on_a_disk_that_its_log_filled(disk: Path) -> None:
     """What the last segment has reserved is enough: writes are refused as soon as the one behind it finds no room."""
     (disk / "ballast").write_bytes(bytes(DISK_BYTES - (4 << 20)))

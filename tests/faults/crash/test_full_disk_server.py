@@ -5,11 +5,16 @@ from __future__ import annotations
 import time
 from pathlib import Path
 
+import pytest
+
 from tests.faults.crash.full_disk import fill_disk
 from tests.support.codec import CREATE, create_body
 from tests.support.server_process import ServerProcess
 from tests.support.socket_client import RawClient
 from tests.support.waiting import WAIT_TIMEOUT_S
+
+pytestmark = pytest.mark.tier("ci")
+
 
 TOML = "[log]\nsegment_bytes = 262144\n"
 
@@ -19,6 +24,7 @@ def create(client: RawClient, number: int) -> int:
     return client.call(CREATE, create_body(b"/%d" % number, bytes(5000))).error
 
 
+@pytest.mark.tier("test", page="operate/disk-failures.md")
 def test_full_disk_refuses_writes_and_keeps_serving_reads(disk: Path) -> None:
     with ServerProcess(disk, TOML) as server:
         client = RawClient(server.port, 10_000)

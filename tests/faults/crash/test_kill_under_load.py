@@ -4,7 +4,12 @@ from __future__ import annotations
 
 from pathlib import Path
 
+import pytest
+
 from tests.faults.crash.kill_under_load import run
+
+pytestmark = pytest.mark.tier("crash")
+
 
 #: `make crash KILLS=N` kills as often as is wanted, with a new seed.
 ROUNDS = 20

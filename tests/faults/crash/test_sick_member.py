@@ -22,6 +22,9 @@ from tests.zab_raft.damage import flip_text
 from znoded.jute.ops import Op
 from znoded.zab_raft.replica.recovery.repair import REPAIRED_AT_NEXT_START
 
+pytestmark = pytest.mark.tier("crash")
+
+
 VALUE = b"a value that is written once"
 #: While there is a file `hang` in the working directory, no record of the log becomes durable.
 HANGING_DISK = """
@@ -42,6 +45,7 @@ def status_text(address):
     return subprocess.run(command, capture_output=True, text=True, check=False).stdout
 
 
+@pytest.mark.tier("test", page="operate/slow-members.md")
 def test_clients_write_and_read_at_a_follower_whose_disk_hangs(tmp_path, monkeypatch):
     with CellProcesses(tmp_path, lambda _number: "") as cell:
         leader = cell.leader()

@@ -29,6 +29,9 @@ from znoded.zab_raft.storage.files import Files
 from znoded.zab_raft.storage.increment import Changes
 from znoded.zab_raft.storage.options import StorageOptions
 
+pytestmark = pytest.mark.tier("crash")
+
+
 SESSION = 7
 NOBODY = struct.pack(">i", 0)
 INTERVAL_S = 1000

@@ -40,6 +40,7 @@ def refusal(reader, data):
     return str(caught.value)
 
 
+@pytest.mark.tier("units")
 def test_valid_files_are_read_and_cut_or_padded_ones_end_soon(readers):
     """A log that ends early is still a log, so not all of these are refused."""
     for name, reader in readers.items():
@@ -53,6 +54,7 @@ def test_valid_files_are_read_and_cut_or_padded_ones_end_soon(readers):
                             reader.read(valid[:end] + padding)
 
 
+@pytest.mark.tier("ci")
 @pytest.mark.parametrize(("frame", "cause"), [(bytes(4), "such as zeros"), (b"\0\0\0\1\3", "ends before its checksum")])
 def test_a_backup_that_goes_on_in_tiny_frames(readers, frame, cause):
     (valid,) = readers["backup"].valid

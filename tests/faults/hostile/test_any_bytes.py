@@ -18,6 +18,9 @@ from tests.server.harness import Client, ServerHarness, set_data
 from znoded.jute.ops import Op
 from znoded.net.reactor import scheduler
 
+pytestmark = pytest.mark.tier("units")
+
+
 HONEST_ACL = vector(acl(31, b"auth", b""))
 CLIENTS = 4
 ROUNDS = 250

@@ -79,6 +79,7 @@ def test_watches_that_fire_or_are_removed_count_no_more(server):
     assert server.member.limiter.client_memory.used_bytes == 0
 
 
+@pytest.mark.tier("units")
 @pytest.mark.parametrize("path_bytes", [10, 1000])
 @pytest.mark.parametrize("kinds", [["data"], ["persistent"], ["recursive"], ["data", "children"]], ids=" ".join)
 def test_the_estimate_covers_the_memory_of_watches(kinds, path_bytes):

@@ -28,6 +28,9 @@ from znoded.zab_raft.peers.handshake import NONCE_BYTES, Dialling, Hello, Purpos
 from znoded.zab_raft.peers.identity import NOBODY
 from znoded.zab_raft.peers.levels import Levels
 
+pytestmark = pytest.mark.tier("servers")
+
+
 MIB = 1 << 20
 #: More than the kernel's buffers hold. A server that takes so much has not stopped reading.
 FLOOD_BYTES = 48 * MIB

@@ -130,6 +130,7 @@ def test_an_oversized_request_may_end_in_the_middle_of_a_segment() -> None:
         assert client.replies() == [(1, -8), (-2, 0), (3, -101)]
 
 
+@pytest.mark.tier("ci")
 def test_a_request_in_tiny_segments_takes_no_more_room_than_its_size() -> None:
     server = ServerHarness()
     client = server.client()
@@ -297,6 +298,7 @@ def test_an_acl_with_too_many_entries_is_refused() -> None:
     assert committed(client, made, refused) == [(1, 0), (2, QUOTA_EXCEEDED)]
 
 
+@pytest.mark.tier("ci")
 def test_a_multi_as_large_as_a_frame_is_carried_out_or_refused_as_one() -> None:
     server = ServerHarness()
     client = server.client()

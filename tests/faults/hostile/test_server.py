@@ -22,6 +22,9 @@ from tests.support.socket_client import Wire
 from znoded.jute.ops import Op
 from znoded.testing.certificates import make_certificates
 
+pytestmark = pytest.mark.tier("servers")
+
+
 StartServer = Callable[..., ServerProcess]
 MIB = 1 << 20
 FUZZ_S = 8

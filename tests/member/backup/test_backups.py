@@ -40,6 +40,7 @@ def effects_in(path: str) -> list[bytes]:
     return effects
 
 
+@pytest.mark.tier("ci")
 @pytest.mark.parametrize("code", [errno.EROFS, errno.EACCES])
 def test_a_backup_goes_inside_when_the_parent_is_not_writable(
     cell: Cell, monkeypatch: pytest.MonkeyPatch, code: int

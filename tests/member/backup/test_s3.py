@@ -22,6 +22,7 @@ def store(bucket, monkeypatch):
     return s3.S3Store("s3://backups", bucket.url)
 
 
+@pytest.mark.tier("units")
 @pytest.mark.parametrize(("size_bytes", "parts"), [(100, 1), (PART_BYTES, 1), (PART_BYTES + 1, 2)])
 def test_an_upload_is_whole_at_the_edges_of_a_part(bucket, store, size_bytes, parts):
     content = random.Random(0).randbytes(size_bytes)
@@ -30,6 +31,7 @@ def test_an_upload_is_whole_at_the_edges_of_a_part(bucket, store, size_bytes, pa
     assert len(bucket.part_sizes) == parts
 
 
+@pytest.mark.tier("ci")
 def test_an_encrypted_upload_has_parts_of_one_size(bucket, store):
     identity, plain = pyrage.x25519.Identity.generate(), random.Random(0).randbytes(2 * PART_BYTES)
     with age.encrypted(io.BytesIO(plain).read, [identity.to_public()]) as content:
@@ -38,6 +40,7 @@ def test_an_encrypted_upload_has_parts_of_one_size(bucket, store):
     assert pyrage.decrypt(bucket.objects["name"], [identity]) == plain
 
 
+@pytest.mark.tier("ci")
 @pytest.mark.parametrize("size_bytes", [100, PART_BYTES + 200_000])
 def test_content_that_breaks_off_leaves_nothing(bucket, store, size_bytes):
     plain = io.BytesIO(bytes(size_bytes))

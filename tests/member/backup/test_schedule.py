@@ -28,6 +28,7 @@ def stored(directory):
     return backups_among(path.name for path in directory.glob("*"))
 
 
+@pytest.mark.tier("test", page="operate/scheduled-backups.md")
 def test_encrypted_backups_are_rotated_verified_and_restored(tmp_path, start_server, capsys):
     folder, key = tmp_path / "backups", tmp_path / "key"
     folder.mkdir()
@@ -87,6 +88,7 @@ def test_check_config_refuses_what_would_stop_the_member(tmp_path, capsys, monke
     assert "znoded[backup]" in capsys.readouterr().err
 
 
+@pytest.mark.tier("ci")
 def test_a_failed_backup_is_counted_and_retried(tmp_path, start_server):
     (tmp_path / "volume").write_text("not mounted yet")
     server = start_server(f'[backup]\ndestination = "{tmp_path}/volume/backups"\n')
@@ -97,6 +99,7 @@ def test_a_failed_backup_is_counted_and_retried(tmp_path, start_server):
     assert main(["backup", "--verify", str(tmp_path / "volume" / "backups")]) == 0
 
 
+@pytest.mark.tier("ci")
 def test_one_member_takes_each_backup_and_a_failover_does_not_repeat_it(tmp_path):
     with CellProcesses(tmp_path, lambda _number: f'[backup]\ndestination = "{tmp_path}/backups"\n') as cell:
         wait_until(lambda: stored(tmp_path / "backups"))
@@ -108,6 +111,7 @@ def test_one_member_takes_each_backup_and_a_failover_does_not_repeat_it(tmp_path
         assert sum(member.log_path.read_text().count("a backup was written") for member in cell) == 1
 
 
+@pytest.mark.tier("servers")
 @pytest.mark.parametrize("is_encrypted", [False, True])
 def test_a_stop_does_not_wait_for_a_store_that_hangs(tmp_path, start_server, bucket, is_encrypted):
     bucket.answers_uploads.clear()

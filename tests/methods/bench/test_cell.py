@@ -16,6 +16,9 @@ from bench.run import main
 from bench.workloads import CELL_WORKLOADS, CLOSED_LOOPS, needs_cell
 from znoded.config import load_toml
 
+pytestmark = pytest.mark.tier("bench-tests")
+
+
 FIRST_PORT = 25_900
 
 

@@ -10,6 +10,9 @@ from bench.driver import EXIT_VOID, FAULTS
 from bench.run import tls_driver_builds
 from tests.support.ports import free_ports
 
+pytestmark = pytest.mark.tier("bench-tests")
+
+
 GOOD = {"writes": 100, "write_p99_ms": 24.9, **dict.fromkeys(FAULTS, 0)}
 SLOW = GOOD | {"write_p99_ms": 25.0}
 

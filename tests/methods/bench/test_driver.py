@@ -17,7 +17,10 @@ from tests.methods.bench.fake_server import AUTH, CLOSE_SESSION, CREATE, DELETE,
 from tests.support.server_process import free_port
 from tests.support.waiting import WAIT_TIMEOUT_S, wait_until
 
-pytestmark = pytest.mark.skipif(shutil.which("cc") is None, reason="there is no C compiler (cc)")
+pytestmark = [
+    pytest.mark.tier("bench-tests"),
+    pytest.mark.skipif(shutil.which("cc") is None, reason="there is no C compiler (cc)"),
+]
 
 
 @pytest.fixture(scope="module", autouse=True)

@@ -21,7 +21,7 @@ from tests.support.server_process import free_port
 from tests.support.waiting import wait_until
 from tests.systems.interop.conftest import Parts
 
-pytestmark = pytest.mark.interop
+pytestmark = [pytest.mark.tier("bench-tests"), pytest.mark.interop]
 
 SHORT = {"keys": 5, "connections": 3, "seconds": 0.3, "warm_up": 0, "etcd": 1}
 

@@ -11,6 +11,8 @@ import pytest
 from bench import failover
 from bench.driver import EXIT_VOID, FAULTS
 
+pytestmark = pytest.mark.tier("bench-tests")
+
 
 def benchmark(directory: Path, *arguments: str) -> int:
     files = ["--directory", str(directory / "data"), "--json", str(directory / "results.json")]

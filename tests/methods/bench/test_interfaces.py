@@ -6,7 +6,7 @@ from bench.interfaces import plain_http
 from bench.interfaces.meter import WrongResult
 from tests.systems.interop.conftest import Parts
 
-pytestmark = pytest.mark.interop
+pytestmark = [pytest.mark.tier("bench-tests"), pytest.mark.interop]
 
 SHORT = ["--znodes", "150", "--calls", "10", "--runs", "1"]
 

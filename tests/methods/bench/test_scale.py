@@ -14,6 +14,9 @@ from bench import costs, scale, starts
 from bench.driver import FAULTS
 from bench.server import cpu_seconds
 
+pytestmark = pytest.mark.tier("bench-tests")
+
+
 FIRST_PORT = 25_700
 needs_compiler = pytest.mark.skipif(shutil.which("cc") is None, reason="there is no C compiler (cc)")
 

@@ -11,6 +11,9 @@ from bench.shards import __main__ as shards
 from bench.shards.fleet import Change, Tasks
 from bench.shards.libraries import can_run_java
 
+pytestmark = pytest.mark.tier("bench-tests")
+
+
 needs_java = pytest.mark.skipif(not can_run_java(), reason="there is no JDK or no Maven")
 SMALL = "--shards", "12", "--workers", "3", "--rounds", "1", "--session-timeout", "6", "--jvm-warm-up", "0"
 

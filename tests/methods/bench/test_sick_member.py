@@ -12,6 +12,8 @@ from bench.sick_member import PREFIX, main, until_served
 from tests.support.ports import free_ports
 from znoded.testing.process import Process
 
+pytestmark = pytest.mark.tier("bench-tests")
+
 
 @pytest.mark.parametrize(
     ("operation", "wait_s"),

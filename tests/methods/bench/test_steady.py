@@ -24,7 +24,10 @@ from bench.run import main
 from bench.znoded import Znoded
 from tests.support.server_process import free_port
 
-pytestmark = pytest.mark.skipif(shutil.which("cc") is None, reason="there is no C compiler (cc)")
+pytestmark = [
+    pytest.mark.tier("bench-tests"),
+    pytest.mark.skipif(shutil.which("cc") is None, reason="there is no C compiler (cc)"),
+]
 
 SHORT = {"sessions": 12, "watches": 3, "reads": 400, "writes": 100, "keys": 20, "seconds": 0.6, "warm_up": 0}
 FAULTS = ("failed", "unanswered", "expired_sessions", "lost_sessions", "missed_events", "unexpected_events")

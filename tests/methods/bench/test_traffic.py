@@ -12,7 +12,10 @@ from bench.run import main, tls_driver_builds
 from bench.znoded import Znoded
 from tests.support.server_process import free_port
 
-pytestmark = pytest.mark.skipif(shutil.which("cc") is None, reason="there is no C compiler (cc)")
+pytestmark = [
+    pytest.mark.tier("bench-tests"),
+    pytest.mark.skipif(shutil.which("cc") is None, reason="there is no C compiler (cc)"),
+]
 BRIEFLY = {"connections": 3, "seconds": 0.1, "warm_up": 0}
 
 

@@ -9,6 +9,9 @@ from tests.methods.budgets.counting import measure_all, metered
 from tests.methods.budgets.lockstep import obstacle
 from tests.methods.budgets.quiet import measure_quiet
 
+pytestmark = pytest.mark.tier("ci")
+
+
 #: Adds calls to each write of the log, in whichever thread makes it.
 PLANT = """
 import os

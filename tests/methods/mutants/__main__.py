@@ -28,7 +28,7 @@ from tests.methods.mutants.forked import run_module
 from tests.methods.mutants.killers import read_killers, write_killers
 from tests.methods.mutants.mutant import Mutant
 from tests.methods.mutants.targets import CORE, ROOT, TARGETS, Target
-from tests.support.tiers.table import TEST, Tiers
+from tests.support.tiers.table import TEST
 
 #: A mutant may make a test loop until its timeout. Without the mutant, it has to pass in that time.
 PYTEST = ["pytest", "-x", "-q", "--tb=line", "--assert=plain", "-p", "no:cacheprovider", "--timeout=180"]
@@ -67,7 +67,6 @@ def main() -> None:
             sys.exit(f"{failed} fails with all guards in place, and so would seem to kill any mutant")
     if not simulate:
         write_killers({name: killer for name, killer in (recorded | killers).items() if name in mutants})
-        print(f"`make test` kills at least {list(map(Tiers.read().of, killers.values())).count(TEST)}")
     print(f"{len(names) - len(killers)} of {len(names)} live")
     sys.exit(len(killers) < len(names))
 

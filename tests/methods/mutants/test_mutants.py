@@ -12,6 +12,7 @@ from tests.methods.mutants.targets import ROOT, TARGETS
 MUTANTS = [pytest.param(target.folder, mutant, id=mutant.name) for target in TARGETS for mutant in target.mutants]
 
 
+@pytest.mark.tier("ci")
 @pytest.mark.parametrize(("folder", "mutant"), MUTANTS)
 def test_a_mutant_can_be_made(folder: str, mutant: Mutant) -> None:
     path = ROOT / folder / mutant.file

@@ -11,6 +11,9 @@ from znoded.jute.ops import Op
 from znoded.tree.commands import Command
 from znoded.tree.tree import CLIENT_OPS, INTERNAL_OPS
 
+pytestmark = pytest.mark.tier("ci")
+
+
 SEEDS = range(30)
 WITHOUT_EFFECT = {Op.RECONFIG, Op.SYNC, Command.BARRIER, Command.NOTE}
 

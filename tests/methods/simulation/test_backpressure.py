@@ -25,6 +25,8 @@ from tests.zab_raft.core.history import Violation, require
 from znoded.zab_raft.core.messages import size_bytes
 from znoded.zab_raft.replica import event_log
 
+pytestmark = pytest.mark.tier("scenarios")
+
 
 @pytest.fixture
 def play(monkeypatch):
@@ -61,6 +63,7 @@ def stop_writes(run, catch_up, flood, *machines):
     assert run.reached["write held back"]
 
 
+@pytest.mark.tier("test", only=["standalone"])
 @pytest.mark.parametrize("voters", [0, 3], ids=["standalone", "cluster"])
 def test_sessions_and_reads_go_on_while_no_member_can_checkpoint(play, voters):
     def steps(run, catch_up, flood, *machines):

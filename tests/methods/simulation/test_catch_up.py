@@ -20,6 +20,8 @@ from znoded.zab_raft.replica import options
 from znoded.zab_raft.storage import checkpoint
 from znoded.zab_raft.storage.segment import SegmentReader
 
+pytestmark = pytest.mark.tier("scenarios")
+
 
 @pytest.fixture
 def play(monkeypatch):

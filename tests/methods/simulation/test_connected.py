@@ -20,6 +20,8 @@ from tests.methods.simulation.laws import simulated
 from tests.methods.simulation.trouble import TICK_MS
 from tests.zab_raft.core.history import Violation
 
+pytestmark = pytest.mark.tier("scenarios")
+
 
 def silence(directory: Path, place: str, obstacle: str, is_serializable: bool = False) -> Calm:
     simulation = Calm(SEED, directory)
@@ -34,6 +36,7 @@ def test_a_holder_is_disconnected_before_its_session_expires(tmp_path: Path, pla
     assert silence(tmp_path, place, obstacle).has_lost_connection
 
 
+@pytest.mark.tier("test", only=["proxy-0.7"])
 @pytest.mark.parametrize("silent_share", [0.45, 0.7, 0.9])
 @pytest.mark.parametrize("place", PLACES)
 def test_a_late_ping_keeps_no_connection_past_its_session(tmp_path: Path, place: str, silent_share: float) -> None:

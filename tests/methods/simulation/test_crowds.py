@@ -13,6 +13,9 @@ from znoded.zab_raft.replica.loop import coalescing as crowd
 from znoded.zab_raft.replica.loop import group_commit as gathering
 from znoded.zab_raft.replica.loop import ready_loop
 
+pytestmark = pytest.mark.tier("fixed-seeds")
+
+
 SEEDS = (15, 18, 20, 21, 23, 25, 26)
 
 

@@ -35,6 +35,9 @@ from znoded.tree.znode import data_of
 from znoded.zab_raft.peers.wire import Digest, DigestRequest, FrameKind, Verdict
 from znoded.zab_raft.replica.recovery.digests import Digests, DigestStatus
 
+pytestmark = pytest.mark.tier("scenarios")
+
+
 SESSION = 1 << 56 | 1
 #: A seed whose members all run this version.
 SEED = 1
@@ -267,6 +270,7 @@ def test_a_leader_waits_for_a_late_digest_that_puts_it_in_the_minority(cell: Cal
     assert list(cell.exits) == [leader.number]
 
 
+@pytest.mark.tier("test")
 def test_a_leader_stands_by_its_verdict_since_a_member_may_have_acted_on_it(cell: Calm) -> None:
     (leader,), (first, late) = cell.in_role("leader"), cell.in_role("follower")
     late.end()
@@ -322,6 +326,7 @@ def test_a_verdict_is_void_if_its_member_is_elected_while_it_keeps_the_evidence(
     assert (old.number in cell.exits, new.number in cell.exits) == (True, False)
 
 
+@pytest.mark.tier("test", only=["True"])
 @pytest.mark.parametrize("was_upheld", [True, False])
 def test_a_state_that_an_earlier_leader_upheld_is_not_given_up_to_a_late_majority(was_upheld: bool) -> None:
     """Those of that majority may have given theirs up already, and then no state would be left."""

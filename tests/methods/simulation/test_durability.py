@@ -6,7 +6,10 @@ import pytest
 
 from tests.methods.simulation.durability import SCRIPTS, run_script
 
+pytestmark = pytest.mark.tier("scenarios")
 
+
+@pytest.mark.tier("test", only=["two-to-one-asked-at-the-removed-0"])
 @pytest.mark.parametrize("seed", [0, 1])
 @pytest.mark.parametrize("name", SCRIPTS)
 def test_script(name: str, seed: int) -> None:

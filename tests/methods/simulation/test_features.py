@@ -16,6 +16,9 @@ from tests.methods.simulation.settings import has_own_settings
 from tests.methods.simulation.simulation import run
 from tests.methods.simulation.tenants import has_tenant
 
+pytestmark = pytest.mark.tier("fixed-seeds")
+
+
 MAX_SEEDS = 120
 LIMITS = {
     "write refused by a role", "secret refused", "request delayed by a rate", "refused by a tenant's quota",

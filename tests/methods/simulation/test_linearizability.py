@@ -98,6 +98,7 @@ def drawn(chance: random.Random) -> Operation:
     return Operation(op, data, version, began, began + chance.randrange(3), error, read, chance.choice((None, 0, 1, 2)))
 
 
+@pytest.mark.tier("ci")
 def test_the_short_cuts_change_no_verdict() -> None:
     verdicts = set()
     for seed in range(3000):

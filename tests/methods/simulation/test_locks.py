@@ -20,6 +20,9 @@ from tests.methods.simulation import locks
 from tests.methods.simulation.search import any_seed, unreached
 from tests.zab_raft.core.history import Violation
 
+pytestmark = pytest.mark.tier("fixed-seeds")
+
+
 #: Seeds that found something once.
 FAILED_SEEDS = (1796185770, 1796187311, 1796205961, 8000236, 1796423431321, 1799430938, 1799431017, 14120033)
 SEEDS = int(os.environ.get("ZNODED_LOCK_SEEDS", "12"))

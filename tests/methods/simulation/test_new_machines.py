@@ -14,6 +14,9 @@ from tests.methods.simulation.config import FIRST_SITE
 from tests.methods.simulation.lost_data import has_role
 from znoded.zab_raft.replica.members.replacement import SILENT_S
 
+pytestmark = pytest.mark.tier("scenarios")
+
+
 LONG_S = SILENT_S + 4
 
 

@@ -12,6 +12,8 @@ from tests.methods.simulation.calm import SEED, Alone, Calm, Standalone
 from tests.methods.simulation.laws import simulated
 from tests.methods.simulation.outages import FAULTS, SCOPES, Outages
 
+pytestmark = pytest.mark.tier("scenarios")
+
 
 @contextmanager
 def outages(directory: Path, kind: type[Calm] = Calm, is_idle: bool = False) -> Iterator[Outages]:
@@ -29,6 +31,7 @@ def test_an_outage_expires_no_running_clients_session_in_a_busy_cluster(tmp_path
         outage.once(fault, scope)
 
 
+@pytest.mark.tier("test", only=["paused-Standalone"])
 @pytest.mark.parametrize("kind", [Calm, Alone, Standalone])
 @pytest.mark.parametrize("fault", FAULTS)
 def test_an_outage_expires_no_running_clients_session_in_an_idle_cluster(

@@ -13,6 +13,9 @@ from tests.methods.mutants.planting import planted
 from tests.methods.simulation.planted import BUGS, SCENARIOS, finds, seeds_for
 from tests.methods.simulation.search import any_seed
 
+pytestmark = pytest.mark.tier("planted")
+
+
 #: The bugs that one of the first few seeds finds.
 QUICK = [
     "reads-without-the-gate", "acknowledged-before-it-is-durable", "commands-of-an-old-attach-apply",
@@ -30,6 +33,7 @@ def test_planted_bug_is_found(name: str) -> None:
         assert any_seed(name, partial(finds, name), seeds_for(name, MAX_SEEDS))
 
 
+@pytest.mark.tier("rare-bugs")
 @pytest.mark.parametrize("name", sorted(BUGS.keys() - set(QUICK)))
 def test_rarer_planted_bug_is_found(name: str) -> None:
     with planted("znoded", *BUGS[name]):

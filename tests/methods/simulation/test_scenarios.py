@@ -9,7 +9,10 @@ import pytest
 
 from tests.methods.simulation.scenarios import REACHES, run_scenario
 
+pytestmark = pytest.mark.tier("scenarios")
 
+
+@pytest.mark.tier("test", only=["second-processes"])
 @pytest.mark.parametrize("name", REACHES)
 def test_scenario(name: str) -> None:
     assert REACHES[name] <= set(+run_scenario(name, 0).reached)

@@ -20,6 +20,8 @@ from tests.methods.simulation.proxy_host import ProxyHost
 from tests.methods.simulation.sick_members import SETTLE_S, SICKNESSES, TimedClient
 from znoded.zab_raft.replica.fitness.ranking import FAILING
 
+pytestmark = pytest.mark.tier("scenarios")
+
 
 @contextmanager
 def cluster(places=(), proxy_zone="", has_backpressure=False):
@@ -257,6 +259,7 @@ def test_a_leader_whose_disk_hangs_yields_although_a_follower_is_unfit():
         assert healthy.leads
 
 
+@pytest.mark.tier("test")
 def test_a_follower_at_its_limit_completes_the_quorum_when_the_leaders_disk_hangs():
     with cluster(has_backpressure=True) as run, clients_at(run, [run.leader()]):
         old, (sick, healthy) = run.leader(), followers(run)
@@ -356,6 +359,7 @@ def test_power_cuts_at_a_member_that_is_ahead_of_its_disk_lose_nothing(role):
             run._await("leader", run._has_leader)
 
 
+@pytest.mark.tier("test")
 def test_a_voters_memory_outlives_a_failover_and_follows_its_reports():
     with cluster() as run:
         down, memory = run.leader(), run.features.memory

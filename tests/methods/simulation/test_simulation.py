@@ -23,6 +23,9 @@ from tests.methods.simulation.simulation import Simulation, run
 from tests.methods.simulation.versions import FIRST_SEED_WITH_HOLD
 from tests.zab_raft.core.history import Violation
 
+pytestmark = pytest.mark.tier("fixed-seeds")
+
+
 SEEDS = int(os.environ.get("ZNODED_SEEDS", "48"))
 #: So many more are searched for a situation that none of those reaches.
 SPARE_SEEDS = 72
@@ -40,6 +43,7 @@ def reached_by(seed):
     return +run(seed).reached
 
 
+@pytest.mark.tier("test", only=["2", "6", "7", "8", "9"])
 @pytest.mark.parametrize("seed", range(SEEDS))
 def test_a_seed_keeps_every_invariant(seed: int) -> None:
     assert reached_by(seed)

@@ -11,6 +11,8 @@ from tests.methods.simulation.calm import PLACES, SEED, Alone, Calm, Standalone
 from tests.methods.simulation.laws import simulated
 from tests.methods.simulation.storms import FAULTS, Storms
 
+pytestmark = pytest.mark.tier("scenarios")
+
 
 def storm(simulation, fault, lost, target, is_flooded=False):
     with simulated(simulation):
@@ -23,6 +25,7 @@ def storm(simulation, fault, lost, target, is_flooded=False):
     return simulation.reached
 
 
+@pytest.mark.tier("test", only=["kill-leader-follower"])
 @pytest.mark.parametrize(
     ("lost", "target"), [("leader", "follower"), ("follower", "leader"), ("follower", "follower"), ("proxy", "leader")]
 )

@@ -25,6 +25,9 @@ from tests.methods.simulation.search import unreached
 from tests.methods.simulation.streams import run
 from tests.zab_raft.core.history import Violation
 
+pytestmark = pytest.mark.tier("fixed-seeds")
+
+
 SEEDS = int(os.environ.get("ZNODED_STREAM_SEEDS", "12"))
 #: So many more are searched for a situation that none of those reaches.
 SPARE_SEEDS = 24

@@ -15,6 +15,8 @@ from tests.methods.simulation.laws import simulated
 from znoded.api.errors import ApiError
 from znoded.api.sessions import secret_of
 
+pytestmark = pytest.mark.tier("scenarios")
+
 
 @pytest.fixture
 def run(tmp_path: Path) -> Iterator[Calm]:
@@ -56,6 +58,7 @@ def test_a_refused_clients_session_ends_in_time(run: Calm, place: str, obstacle:
     unserved.is_refused(run, run.holder_at(place), obstacle)
 
 
+@pytest.mark.tier("test")
 def test_refused_keep_alives_of_the_api_keep_no_session(run: Calm) -> None:
     holder, api, errors = run.holder_at("follower"), ApiHolders(run), []
     server = run.machines[holder.line.machine_number]

@@ -13,6 +13,9 @@ from tests.methods.simulation.connected import IdleHolder
 from tests.methods.simulation.scenarios import Script, run_scenario
 from znoded.zab_raft.replica.loop import throttle
 
+pytestmark = pytest.mark.tier("scenarios")
+
+
 #: As in a server, a quarter of the limit is more than the newest changes, which count only once they are packed.
 LIMIT_BYTES, VALUE_BYTES = 1_500_000, 125_000
 
@@ -63,6 +66,7 @@ def test_history_that_is_packed_after_the_last_checkpoint_is_stored_without_a_fu
     play(steps)
 
 
+@pytest.mark.tier("test", only=["standalone"])
 def test_small_deletes_of_large_values_wait_for_the_checkpoint_and_keep_their_history(play):
     def steps(run, leader):
         (client, paths), tree = owner_of_large_znodes(run, 7, 40), leader.member.tree

@@ -9,6 +9,8 @@ from tests.methods.simulation import scenarios
 from tests.methods.simulation.vanishing_files import FAULTS, VanishingFiles, move
 from znoded.member.volume_watch import VolumeWatch
 
+pytestmark = pytest.mark.tier("scenarios")
+
 
 @pytest.mark.parametrize(("voters", "hit"), [(0, 1), (3, 1), (3, 2), (3, 3)])
 @pytest.mark.parametrize("fault", FAULTS, ids=lambda fault: fault.__name__)

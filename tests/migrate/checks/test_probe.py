@@ -224,6 +224,7 @@ def answer_at(port, question):
     return answer
 
 
+@pytest.mark.tier("servers")
 def test_every_port_of_a_member_a_worker_and_a_proxy_answers_for_its_own_cluster_alone(tmp_path):
     files, authority, (secure, feed) = Files(tmp_path), Authority("ca"), (free_port(), free_port())
     files.write_server(Authority("server", authority, "localhost"))

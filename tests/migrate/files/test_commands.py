@@ -18,6 +18,7 @@ def contents(directory):
     return {path: path.read_bytes() for path in directory.rglob("*") if path.is_file()}
 
 
+@pytest.mark.tier("test", page="migrate/offline.md")
 def test_an_import_is_served_and_can_be_exported_again(tmp_path, capsys):
     data, logs, truth = files.unpack("3.9.5-snappy-fuzzy", tmp_path / "old")
     before = contents(tmp_path / "old")
@@ -98,6 +99,7 @@ def test_a_refused_import_leaves_nothing(tmp_path, capsys):
     assert not (tmp_path / "new").exists()
 
 
+@pytest.mark.tier("ci")
 def test_the_first_start_imports_and_a_later_one_refuses_if_zookeeper_wrote_since(tmp_path):
     data, logs, truth = files.unpack("3.8.0-gz-torn-log", tmp_path)
     server = ServerProcess(tmp_path, f'[log]\ndir = "{logs}"\n')
@@ -117,6 +119,7 @@ def test_the_first_start_imports_and_a_later_one_refuses_if_zookeeper_wrote_sinc
         assert client.exists("/late") is None
 
 
+@pytest.mark.tier("servers")
 def test_nothing_is_imported_while_the_client_port_is_taken(tmp_path, start_server):
     files.unpack("3.9.5-plain", tmp_path / "old")
     server = ServerProcess(tmp_path / "old", port=start_server().port)
@@ -126,6 +129,7 @@ def test_nothing_is_imported_while_the_client_port_is_taken(tmp_path, start_serv
     assert not (server.data_dir / "meta").exists()
 
 
+@pytest.mark.tier("servers")
 def test_the_most_advanced_server_of_an_ensemble_seeds_the_cluster(tmp_path):
     cell = CellProcesses(tmp_path, lambda _number: "")
     for number in (1, 2, 3):
@@ -149,6 +153,7 @@ def test_an_export_says_when_zookeeper_needs_its_extended_types_off(tmp_path, ca
     assert "a session of server 255 owns ephemeral znodes" in printed
 
 
+@pytest.mark.tier("ci")
 @pytest.mark.parametrize("is_written", [False, True])
 def test_only_a_server_that_took_a_write_hides_zookeepers_data(tmp_path, is_written):
     data, logs, truth = files.unpack("3.8.0-gz-torn-log", tmp_path)

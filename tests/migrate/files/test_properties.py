@@ -4,6 +4,7 @@ import gzip
 import io
 from contextlib import suppress
 
+import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
@@ -17,6 +18,9 @@ from znoded.migrate.files.snapshot import read_snapshot
 from znoded.migrate.files.state import ZooKeeperState
 from znoded.migrate.files.txn_log import TxnLog
 from znoded.tree.paths import parent_of
+
+pytestmark = pytest.mark.tier("ci")
+
 
 STEPS = st.lists(st.tuples(st.sampled_from("cccdsa"), st.sampled_from(PATHS), st.sampled_from(ACLS)), max_size=40)
 
@@ -50,6 +54,7 @@ def test_a_damaged_log_is_refused_or_loses_only_its_torn_end(steps, padding, dat
         assert len(broken) < len(content) or len(read) >= len(payloads) - 1
 
 
+@pytest.mark.tier("test")
 @given(st.integers(-12, 22), st.binary(max_size=60))
 def test_any_record_is_replayed_or_refused(op, record):
     state = ZooKeeperState.new()

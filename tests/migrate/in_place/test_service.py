@@ -102,6 +102,7 @@ def machines_of(tmp_path):
             os.kill(pid, signal.SIGKILL)
 
 
+@pytest.mark.tier("servers")
 def test_only_a_supervisors_sigterm_ends_the_member_with_the_command(machines_of):
     [machine] = machines_of(1)
     reader, writer = os.pipe()
@@ -133,6 +134,7 @@ def test_only_a_supervisors_sigterm_ends_the_member_with_the_command(machines_of
     assert machine.pid is None
 
 
+@pytest.mark.tier("servers")
 def test_a_handover_that_fails_is_taken_back(machines_of):
     [machine] = machines_of(1)
     first = machine.run()
@@ -148,6 +150,7 @@ def test_a_handover_that_fails_is_taken_back(machines_of):
     machine.ends(1)  # so that a supervisor of the command starts it again
 
 
+@pytest.mark.tier("servers")
 def test_a_member_that_was_started_by_hand_is_handed_over_too(machines_of):
     [machine] = machines_of(1)
     serve = [*ZNODED, "serve", "--config", machine.plan.config_path]
@@ -159,6 +162,7 @@ def test_a_member_that_was_started_by_hand_is_handed_over_too(machines_of):
     assert "--undo" not in machine.output  # the migration is finished
 
 
+@pytest.mark.tier("servers")
 def test_all_machines_hand_over_at_once_and_keep_the_quorum(machines_of):
     first, _, last = everyone = machines_of(3)
     for machine in everyone:
@@ -199,6 +203,7 @@ def test_all_machines_hand_over_at_once_and_keep_the_quorum(machines_of):
     assert "runs already, by --start-command" in last.output
 
 
+@pytest.mark.tier("servers")
 def test_the_log_is_bounded_and_keeps_its_end(tmp_path):
     text = b"x" * 3 * log_writer.ROTATE_BYTES + b"the end"
     subprocess.run([sys.executable, "-I", log_writer.__file__, tmp_path / "log"], input=text, check=True)

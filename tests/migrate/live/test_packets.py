@@ -50,11 +50,13 @@ def read(data, cuts):
     return [each._replace(snapshot=(b"".join(each.snapshot),) if each.snapshot else ()) for each in found]
 
 
+@pytest.mark.tier("ci")
 @given(STREAMS, st.lists(st.integers(0, 5_000)))
 def test_packets_are_the_same_however_their_bytes_arrive(sent, cuts):
     assert read(encoded(sent), cuts) == sent
 
 
+@pytest.mark.tier("ci")
 @given(STREAMS, st.integers(0, 5_000))
 def test_a_stream_that_is_cut_short_gives_only_whole_packets(sent, end):
     found = read(encoded(sent)[:end], ())
@@ -71,6 +73,7 @@ def test_damage_gives_a_protocol_error_or_no_more_than_what_came(sent, at, damag
         assert sum(len(each.data or b"") + len(b"".join(each.snapshot)) for each in read(data, cuts)) <= len(data)
 
 
+@pytest.mark.tier("units")
 @given(st.booleans(), STREAMS)
 def test_no_packets_make_a_link_raise(is_up, sent):
     cell = Migrating()

@@ -9,6 +9,9 @@ import pytest
 
 from tests.support.server_process import ROOT
 
+pytestmark = pytest.mark.tier("ci")
+
+
 CHOICE = """
 import time
 from twisted.scripts.twistd import ServerOptions
@@ -94,6 +97,7 @@ def printed_by(program: str) -> list[str]:
     return ended.stdout.split()
 
 
+@pytest.mark.tier("servers")
 @pytest.mark.parametrize(("options", "name"), [([], "LeanReactor"), (["--reactor=poll"], "PollReactor")])
 def test_it_is_ours_unless_twistd_chose_another(options: list[str], name: str) -> None:
     assert printed_by(CHOICE.format(arguments=[*options, "znoded"])) == [name, "True", "True"]
@@ -107,10 +111,12 @@ def test_it_outlives_errors_in_connection_lost_and_ends_on_a_signal() -> None:
     assert printed_by(READERS.format(read="return CONNECTION_LOST", run="reactor.run()")) == ["read", "read"]
 
 
+@pytest.mark.tier("test")
 def test_a_second_signal_is_no_error() -> None:
     assert printed_by(TWO_SIGNALS) == ["ended"]
 
 
+@pytest.mark.tier("test")
 def test_what_a_call_asks_for_soon_comes_behind_the_sockets() -> None:
     assert printed_by(SOON.format(then="reader.startReading()"))[:4] == ["first", "second", "read", "third"]
 

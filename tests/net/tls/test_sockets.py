@@ -133,6 +133,7 @@ def test_requests_may_be_divided_anywhere_between_records_and_sends(connect, ver
     assert [client.reply().xid for _ in range(5)] == [1, 2, 3, 4, 5]
 
 
+@pytest.mark.tier("ci")
 @pytest.mark.parametrize("version", VERSIONS)
 def test_a_client_that_reads_late_gets_all_in_order_and_holds_up_nobody(connect, version):
     """Its socket fills up, and its writes exceed `limits.outstanding_per_connection`: each pauses the reading."""

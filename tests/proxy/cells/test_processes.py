@@ -23,6 +23,9 @@ from tests.support.waiting import wait_until
 from znoded.client import ApiError
 from znoded.client.asyncio_io import asyncio_client
 
+pytestmark = pytest.mark.tier("servers")
+
+
 SUPER = [("digest", "super:pw")]
 
 
@@ -55,6 +58,7 @@ def tier(tmp_path_factory):
         yield tier
 
 
+@pytest.mark.tier("test", page="operate/several-cells.md")
 def test_the_port_the_server_name_or_the_certificate_chooses_the_cell(tier):
     tls = {"use_ssl": True, "ca": str(tier.pki.ca)}
     billing, search = (str(tier.pki.issue(f"team-{name}").pem) for name in ("billing", "search"))

@@ -144,6 +144,7 @@ def test_a_proxy_that_has_not_seen_a_move_does_not_expire_a_session_of_the_new_c
     assert behind.connect(TO_TENANT, **session).established()
 
 
+@pytest.mark.tier("units")
 @pytest.mark.parametrize("seed", range(8))
 def test_moves_under_lagging_proxies_lose_no_write_and_serve_no_old_value(network, cells, seed):
     """One client counts in /t, through any proxy. A stranger keeps trying to create /t in either cell."""

@@ -37,6 +37,9 @@ from tests.support.server_process import ROOT, TWISTD, ServerProcess, free_port
 from tests.support.waiting import wait_until
 from znoded.jute.ops import Op
 
+pytestmark = pytest.mark.tier("servers")
+
+
 SUPER = 'super_digest = "super:D/InIHSb7yEEbrWz8b9l71RjZJU="'
 
 
@@ -97,6 +100,7 @@ def test_connections_spread_over_the_parent_and_its_workers(server):
         assert min(wait_for_spread(server.admin_port, 60)) >= 10
 
 
+@pytest.mark.tier("test", page="operate/workers.md")
 def test_clients_of_all_processes_share_one_tree_and_appear_in_the_words(server):
     with clients(server.address, 9) as kazoos:
         assert all(wait_for_spread(server.admin_port, 9))

@@ -25,6 +25,8 @@ from tests.proxy.workers.processes import (
 from tests.support.server_process import ROOT, TWISTD, free_port
 from tests.support.waiting import wait_until
 
+pytestmark = pytest.mark.tier("servers")
+
 
 def twistd(tmp_path, options, znoded_options, **more):
     """The process, its client port and its admin port."""

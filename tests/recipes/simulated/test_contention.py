@@ -27,6 +27,7 @@ def test_a_seed_keeps_every_invariant(seed):
     assert run(seed).counts["held"]
 
 
+@pytest.mark.tier("units")
 def test_the_faults_reach_every_standing_and_make_unfenced_writers_lose_updates():
     counts = run_seeds(range(3, 30))
     assert all(counts[each] for each in ("told jeopardy", "told safe", "told lost", "given up", "lost by plain locks"))
@@ -35,12 +36,15 @@ def test_the_faults_reach_every_standing_and_make_unfenced_writers_lose_updates(
     assert counts["accepted"] > counts["rejected"] > 0
 
 
+@pytest.mark.tier("units")
 def test_the_same_seed_is_the_same_run():
     first, second = run(7), run(7)
     assert first.testbed.server.log == second.testbed.server.log
     assert first.world.digest.digest() == second.world.digest.digest()
 
 
+@pytest.mark.tier("units")
+@pytest.mark.tier("test", only=["lock-lets-everybody-in"])
 @pytest.mark.parametrize("bug", RECIPES)
 def test_a_planted_bug_is_found(bug):
     with planted("znoded", *RECIPES[bug]), pytest.raises(Violation, match=CHECKS[bug]):

@@ -9,6 +9,9 @@ from tests.methods.mutants.planting import planted
 from tests.recipes.simulated.contention import run, run_seeds
 from tests.recipes.simulated.loop_contention import LoopContention
 
+pytestmark = pytest.mark.tier("planted")
+
+
 #: For each planted bug, the check that must fail.
 CHECKS = {
     "early release": "a holder has its znode",
@@ -19,6 +22,7 @@ CHECKS = {
 }
 
 
+@pytest.mark.tier("ci")
 def test_a_seed_keeps_every_invariant():
     assert run(0, kind=LoopContention).counts["stop for a move"]
 

@@ -231,6 +231,7 @@ ANN = (b"digest", b"ann:bqX7qnzsPGTqPCRaHV2URRiRtj8=")
 FOLDERS, NAMES = (b"/a", b"/b"), (b"x", b"y")
 
 
+@pytest.mark.tier("ci")
 @pytest.mark.parametrize("seed", range(20))
 def test_a_watch_that_was_away_is_told_what_it_was_told_if_it_had_stayed(seed: int) -> None:
     server, choose = ServerHarness(), random.Random(seed)

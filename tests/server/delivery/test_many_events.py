@@ -55,6 +55,7 @@ def lines_run(action):
     return count
 
 
+@pytest.mark.tier("ci")
 @pytest.mark.parametrize("acl", [OPEN_ACL, ANNS_ACL], ids=["open", "ACL"])
 def test_the_work_for_an_event_does_not_grow_with_the_watchers(acl):
     def work(watchers, creates):

@@ -10,6 +10,9 @@ from tests.jute.factory import i4, request, string
 from tests.server.harness import GatedHarness, ServerHarness, create, exists, get_children, get_data, ping, set_data
 from znoded.jute.ops import PING_XID, Op
 
+pytestmark = pytest.mark.tier("units")
+
+
 SEEDS = 600
 STEPS = 4_000
 #: From this step on the client reads all that comes.

@@ -20,6 +20,9 @@ from tests.support.socket_client import Wire
 from tests.support.waiting import wait_until
 from znoded.testing import Cluster, Server
 
+pytestmark = pytest.mark.tier("servers")
+
+
 TIMEOUT_MS = 4_000
 STRANGERS = 200
 

@@ -73,6 +73,7 @@ def test_taking_replies_is_a_sign_of_life_only_without_room_to_send(is_full):
         wait_until(lambda: (server if is_full else client).send(b"x") and silent_ms(transport) < 500)
 
 
+@pytest.mark.tier("ci")
 @on_linux
 def test_of_two_throttled_clients_of_a_real_server_only_the_silent_one_expires(start_server):
     server = start_server(f'[auth]\nsuper_digest = "{identity("super").removeprefix("digest:")}"\n')

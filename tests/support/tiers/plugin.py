@@ -1,4 +1,4 @@
-"""pytest's option `--tier`, each tier's timeout, and the report of CPU time."""
+"""pytest's marker `tier` and option `--tier`, each tier's timeout, and the report of CPU time."""
 
 from __future__ import annotations
 
@@ -8,9 +8,8 @@ from importlib import import_module
 
 import pytest
 
-from tests.support.tiers.table import CI, TEST, Tiers
+from tests.support.tiers.table import BUDGETS_S, CI, TEST, mistakes_in, possible_in, tier_of
 
-TIERS = Tiers.read()
 #: For a test of `make full`. pyproject.toml has the timeout of the others.
 FULL_TIMEOUT_S = 3600
 
@@ -18,8 +17,8 @@ FULL_TIMEOUT_S = 3600
 def pytest_addoption(parser):
     parser.addoption(
         "--tier",
-        choices=list(TIERS.budgets_s),
-        help="run only this tier of tiers.toml; by default all tests of the given paths, or else `test`",
+        choices=list(BUDGETS_S),
+        help="run only this tier; by default all tests of the given paths, or else `test`",
     )
 
 
@@ -28,19 +27,17 @@ def chosen_tier(config):
     return config.getoption("tier") or (None if has_paths else TEST)
 
 
-def tier_of(item):
-    return TIERS.of(item.nodeid, is_interop=bool(item.get_closest_marker("interop")))
-
-
 def pytest_configure(config):
     config.option.tier = chosen_tier(config)  # xdist passes the options on to its workers
+    config.addinivalue_line(
+        "markers", "tier(name, *, only, page, first): the tier of a test, a class or a file; see CONTRIBUTING.md"
+    )
 
 
 def pytest_ignore_collect(collection_path, config):
     """Skip the import of a file that has no test of the tier."""
     if config.option.tier and collection_path.match("test_*.py"):
-        file = os.path.relpath(collection_path, config.rootpath)
-        return config.option.tier not in TIERS.possible_in(file) or None
+        return config.option.tier not in possible_in(collection_path) or None
     return None
 
 
@@ -58,14 +55,26 @@ def pytest_collection(session):
                     import_module(".".join(path.relative_to(config.rootpath).with_suffix("").parts))
 
 
+@pytest.hookimpl(hookwrapper=True)
+def pytest_make_collect_report():
+    """Fail the collection of a file that has a wrong `tier` marker."""
+    report = (yield).get_result()
+    if mistakes := set(mistakes_in([each for each in report.result if isinstance(each, pytest.Function)])):
+        report.outcome, report.longrepr = "failed", "\n".join(sorted(mistakes))
+
+
 @pytest.hookimpl(trylast=True)
 def pytest_collection_modifyitems(config, items):
     if tier := config.option.tier:
         config.hook.pytest_deselected(items=[item for item in items if tier_of(item) != tier])
         items[:] = [item for item in items if tier_of(item) == tier]
-        items.sort(key=lambda item: item.nodeid.partition("::")[0] not in TIERS.first[tier])
+        items.sort(key=lambda item: not starts_first(item))
     for item in items:
         set_timeout(item)
+
+
+def starts_first(item):
+    return any(marker.kwargs.get("first") for marker in item.iter_markers("tier"))
 
 
 def set_timeout(item):
@@ -86,6 +95,6 @@ def pytest_unconfigure(config):
     """Print the CPU time of this process and its descendants. Machines differ, so it never fails the run."""
     reporter = config.pluginmanager.get_plugin("terminalreporter")
     if reporter and config.option.tier and not config.option.collectonly and not config.option.help:
-        used_s, budget_s = sum(os.times()[:4]), TIERS.budgets_s[config.option.tier]
-        advice = "; see tests/support/tiers/tiers.toml" if used_s > budget_s else ""
+        used_s, budget_s = sum(os.times()[:4]), BUDGETS_S[config.option.tier]
+        advice = "; move tests to the next tier" if used_s > budget_s else ""
         reporter.write_line(f"CPU time: {used_s:.0f} s, against a budget of {budget_s} s{advice}")

@@ -1,54 +1,69 @@
-"""Reads `tiers.toml`, and finds a test's tier."""
+"""Names the tiers, and finds a test's tier from its markers."""
 
 from __future__ import annotations
 
 import re
-import tomllib
-from collections.abc import Collection, Mapping
+from collections.abc import Iterator
+from fnmatch import fnmatchcase
+from functools import cache
 from pathlib import Path
+
+import pytest
 
 from tests.methods.mutants.killers import read_killers
 
+ROOT = Path(__file__).parents[3]
+#: `test` is `make test`, and `ci` is what .ci/run adds.
 TEST, CI = "test", "ci"
-#: The budget of a part of `make full`: 30 minutes on two cores.
-PART_CPU_SECONDS = 3600
+#: The parts of `make full` that have tests of their own.
+PARTS = (
+    "units", "servers", "crash", "scenarios", "fixed-seeds", "planted", "rare-bugs", "planted-migration", "mutants",
+    "interop", "migration", "releases", "bench-tests", "kubernetes", "containers", "rollout", "consumers",
+)  # fmt: skip
+#: Each tier's CPU time. A part has 30 minutes on two cores.
+BUDGETS_S = {TEST: 420, CI: 1000} | dict.fromkeys(PARTS, 3600)
+KILLERS = frozenset(read_killers().values())
 
 
-def scopes(test: str) -> list[str]:
-    """Return the rows that fit a test's id, narrowest first: case, variant, function, class, file and folders."""
-    function, _, case = test.partition("[")
-    variant = f"{function}[{case.partition('-')[0]}-*]"
-    return [test, variant, function, *reversed([function[: each.start()] for each in re.finditer("/|::", function)])]
+def matches(item: pytest.Function, pattern: str) -> bool:
+    """Return whether a pattern of a marker's `only` fits the id of the test's case, or the name of its function."""
+    return pattern == item.originalname or (hasattr(item, "callspec") and fnmatchcase(item.callspec.id, pattern))
 
 
-class Tiers:
-    """`tables` is the content of tiers.toml. `killers` are the ids of the tests that kill mutants."""
+def marked_tier(item: pytest.Function) -> str:
+    """Return the tier of a marker that names the test in `only`, or else that of its function, class or file."""
+    markers = list(item.iter_markers("tier"))
+    naming = [each for each in markers if any(matches(item, pattern) for pattern in each.kwargs.get("only", ()))]
+    return next((each.args[0] for each in naming or markers if naming or "only" not in each.kwargs), TEST)
 
-    def __init__(self, tables: Mapping[str, dict], killers: Collection[str] = ()) -> None:
-        self.budgets_s = {tier: table.get("cpu_seconds", PART_CPU_SECONDS) for tier, table in tables.items()}
-        self.first = {tier: table.get("first", []) for tier, table in tables.items()}
-        self.pages = tables[TEST].get("pages", {})
-        self.killers = set(killers)
-        self.rows: dict[str, str] = {}
-        for tier, table in tables.items():
-            for row in {*table["tests"], *table.get("pages", {}).values()}:
-                if row in self.rows:
-                    raise ValueError(f"tiers.toml has {row} in both {self.rows[row]} and {tier}")
-                self.rows[row] = tier
 
-    @classmethod
-    def read(cls) -> Tiers:
-        return cls(tomllib.loads(Path(__file__).with_name("tiers.toml").read_text()), read_killers().values())
+def tier_of(item: pytest.Function) -> str:
+    """Return the tier that runs a test. CI takes over a test that needs more than Python, or that kills a mutant."""
+    if (tier := marked_tier(item)) == TEST:
+        return CI if item.get_closest_marker("interop") else TEST
+    return CI if item.nodeid in KILLERS else tier
 
-    def of(self, test: str, is_interop: bool = False) -> str:
-        """Return the tier of a test's id. `is_interop` says that the test needs more than Python."""
-        tier = next((self.rows[scope] for scope in scopes(test) if scope in self.rows), TEST)
-        if tier == TEST:
-            return CI if is_interop else TEST
-        return CI if test in self.killers else tier
 
-    def possible_in(self, file: str) -> set[str]:
-        """Return the tiers that a file may have tests of, without importing it."""
-        found = {self.of(each) for each in (*self.rows, *self.killers) if each.startswith(f"{file}::")}
-        found.add(self.of(file))
-        return found | {CI} if TEST in found else found
+@cache
+def possible_in(path: Path) -> set[str]:
+    """Return the tiers that a file may have tests of. This reads its text, since an import takes much longer."""
+    text = path.read_text()
+    found = set(re.findall(r'mark\.tier\(\s*"([\w-]+)"', text))
+    if not re.search(r"^pytestmark = \[?\s*pytest\.mark\.tier\(", text, re.MULTILINE):
+        found.add(TEST)
+    prefix = f"{path.relative_to(ROOT)}::"
+    return found | {CI} if TEST in found or any(killer.startswith(prefix) for killer in KILLERS) else found
+
+
+def mistakes_in(items: list[pytest.Function]) -> Iterator[str]:
+    """Describe each marker that would leave a test in no tier, or in another one. `items` are a file's or a class's."""
+    for item in items:
+        if (tier := marked_tier(item)) not in BUDGETS_S:
+            yield f"there is no tier {tier!r}; choose one of {', '.join(BUDGETS_S)}"
+        elif tier not in possible_in(item.path):
+            yield f'`--tier={tier}` would not import this file; write pytest.mark.tier("{tier}") in it'
+        for node, marker in item.iter_markers_with_node("tier"):
+            for pattern in marker.kwargs.get("only", ()):
+                marked = (each for each in items if node is not item or each.originalname == item.originalname)
+                if not any(matches(each, pattern) for each in marked):
+                    yield f"{getattr(node, 'originalname', node.name)} has no case or test {pattern!r}"

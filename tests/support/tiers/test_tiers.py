@@ -9,9 +9,8 @@ import pytest
 import yaml
 
 from tests.support.server_process import ROOT
-from tests.support.tiers.table import CI, TEST, Tiers, scopes
+from tests.support.tiers.table import BUDGETS_S, CI, KILLERS, TEST, possible_in
 
-TIERS = Tiers.read()
 #: The task pages that `make test` cannot follow, and what they need beside Python.
 NEED_MORE = {
     "develop/java.md": "Java",
@@ -33,17 +32,17 @@ def commands_of(target):
 
 
 def test_every_test_is_in_a_tier_that_a_command_runs():
-    assert set(TIERS.budgets_s) <= {TEST, CI, *full_parts()}
-    commands = {tier: commands_of("ci-tests" if tier == CI else tier) for tier in TIERS.budgets_s}
+    assert set(BUDGETS_S) <= {TEST, CI, *full_parts()}
+    commands = {tier: commands_of("ci-tests" if tier == CI else tier) for tier in BUDGETS_S}
     for path in (ROOT / "tests").rglob("*.py"):
-        file = str(path.relative_to(ROOT))
         if path.match("test_*.py"):
-            for tier in TIERS.possible_in(file):
-                assert f"--tier={tier}" in commands[tier].split(), file
+            for tier in possible_in(path):
+                assert f"--tier={tier}" in commands[tier].split(), path
         elif re.search(r"^(async )?def test_", path.read_text(), re.MULTILINE):  # pytest has to be told of it
-            words = commands[TIERS.of(file)].split()
+            [tier] = possible_in(path)
+            words = commands[tier].split()
             package = ".".join(path.parent.relative_to(ROOT).parts)
-            assert package in words or any(map(path.match, set(words) - {"."})), file
+            assert package in words or any(map(path.match, set(words) - {"."})), path
 
 
 def test_ci_runs_its_two_tiers_and_the_scheduled_workflow_every_part():
@@ -60,50 +59,92 @@ def test_contributing_says_when_to_run_each_part():
 def test_make_test_has_a_test_for_each_task_page():
     folders = ("develop", "migrate", "operate")
     pages = {f"{folder}/{path.name}" for folder in folders for path in (ROOT / "docs" / folder).glob("*.md")}
-    assert pages - NEED_MORE.keys() | {"start/tutorial.md"} == TIERS.pages.keys()
+    marker = re.compile(r'@pytest\.mark\.tier\(\s*"test",[^()]*page="(.*?)"')
+    tested = {page for path in (ROOT / "tests").rglob("test_*.py") for page in marker.findall(path.read_text())}
+    assert pages - NEED_MORE.keys() | {"start/tutorial.md"} == tested
 
 
-def test_each_row_and_each_killer_names_a_file_and_a_function():
-    for row in (*TIERS.rows, *TIERS.killers, *(file for files in TIERS.first.values() for file in files)):
-        file, *names = row.partition("[")[0].split("::")
-        assert (ROOT / file).exists(), row
-        assert not names or re.search(rf" {names[0]}\b|\n{names[0]} =", (ROOT / file).read_text()), row
-
-
-def test_each_row_and_each_killer_is_collected_by_pytest():
+@pytest.mark.tier("ci")
+def test_every_file_is_collected_and_has_its_killers():
     command = [sys.executable, "-m", "pytest", "--collect-only", "--quiet", "tests"]
-    tests = subprocess.check_output(command, cwd=ROOT, text=True).splitlines()
-    collected = {scope for test in tests for scope in scopes(test)}
-    assert not [row for row in (*TIERS.rows, *TIERS.killers) if "::" in row and row not in collected]
+    assert not KILLERS - set(subprocess.check_output(command, cwd=ROOT, text=True).splitlines())
 
 
-EXAMPLE = {
-    TEST: {"tests": ["tests/a/test_b.py::test_c[x/y::z]"]},
-    CI: {"tests": ["tests/a/test_b.py::test_c", "tests/a/test_b.py::test_d[new-*]"]},
-    "part": {"tests": ["tests/a"]},
-}
+EXAMPLE = """
+import pytest
+pytestmark = pytest.mark.tier("units")
+
+def test_plain(): ...
+def test_kills(): ...
+
+@pytest.mark.tier("test", only=["x/y"])
+@pytest.mark.tier("servers")
+@pytest.mark.tier("crash", only=["new-*"])
+@pytest.mark.parametrize("case", ["x/y", "new-x", "old-new-x"])
+def test_cases(case): ...
+
+@pytest.mark.tier("test")
+@pytest.mark.interop
+def test_needs_java(): ...
+
+class Base:
+    def test_one(self): ...
+    def test_other(self): ...
+
+@pytest.mark.tier("ci")
+@pytest.mark.tier("servers", only=["test_one"])
+class TestChild(Base): ...
+"""
 
 
+@pytest.fixture
+def collect(tmp_path):
+    """`collect(text)` runs pytest's collection of such a file, and returns a line for each test with its tier."""
+    (tmp_path / "conftest.py").write_text(
+        "from pathlib import Path\n"
+        "from tests.support.tiers import table\n"
+        "table.ROOT, table.KILLERS = Path.cwd(), {'test_example.py::test_kills'}\n"
+        "pytest_plugins = ['tests.support.tiers.plugin']\n"
+        "def pytest_collection_finish(session):\n"
+        "    for item in session.items:\n"
+        "        print(f'\\n{item.name} is in {table.tier_of(item)}')\n"
+    )
+
+    def collect(text, *options):
+        (tmp_path / "test_example.py").write_text(text)
+        command = [sys.executable, "-m", "pytest", "-p", "pytest_timeout", "--collect-only", "-qq", ".", *options]
+        environment = os.environ | {"PYTHONPATH": str(ROOT), "PYTEST_DISABLE_PLUGIN_AUTOLOAD": "1"}
+        return subprocess.run(command, cwd=tmp_path, env=environment, capture_output=True, text=True, check=False)
+
+    return collect
+
+
+@pytest.mark.tier("ci")
+def test_the_narrowest_marker_decides(collect):
+    assert dict(re.findall(r"(\S+) is in (\S+)", collect(EXAMPLE).stdout)) == {
+        "test_plain": "units",
+        "test_kills": CI,
+        "test_cases[x/y]": TEST,
+        "test_cases[new-x]": "crash",
+        "test_cases[old-new-x]": "servers",
+        "test_needs_java": CI,
+        "test_one": "servers",
+        "test_other": CI,
+    }
+    assert re.findall(r"(\S+) is in", collect(EXAMPLE, "--tier=crash").stdout) == ["test_cases[new-x]"]
+
+
+@pytest.mark.tier("ci")
 @pytest.mark.parametrize(
-    ("test", "is_interop", "tier"),
+    ("old", "new", "message"),
     [
-        ("tests/ab/test_new.py::test_c", False, TEST),
-        ("tests/ab/test_new.py::test_c", True, CI),
-        ("tests/a/test_b.py::test_c[x/y::z]", False, TEST),
-        ("tests/a/test_b.py::test_c[x]", False, CI),
-        ("tests/a/test_b.py::test_cd", True, "part"),
-        ("tests/a/test_b.py::test_d[new-x-y]", True, CI),
-        ("tests/a/test_b.py::test_d[old-new-y]", True, "part"),
-        ("tests/a/test_kills.py::test_c[1]", False, CI),
-        ("tests/a/test_kills.py::test_c[2]", False, "part"),
+        ('"units"', '"unit"', "there is no tier 'unit'"),
+        ('"units"', '"".join("units")', "`--tier=units` would not import this file"),
+        ('"new-*"', '"newer-*"', "test_cases has no case or test 'newer-*'"),
+        ('["test_one"]', '["test_two"]', "TestChild has no case or test 'test_two'"),
     ],
 )
-def test_the_narrowest_row_decides_and_its_file_is_imported(test, is_interop, tier):
-    tiers = Tiers(EXAMPLE, ["tests/a/test_kills.py::test_c[1]"])
-    assert tiers.of(test, is_interop) == tier
-    assert tier in tiers.possible_in(test.partition("::")[0])
-
-
-def test_a_row_in_two_tiers_is_refused():
-    with pytest.raises(ValueError, match="tests/a in both part and other"):
-        Tiers({**EXAMPLE, "other": {"tests": ["tests/a"]}})
+def test_a_wrong_marker_fails_the_collection(collect, old, new, message):
+    result = collect(EXAMPLE.replace(old, new))
+    assert result.returncode == pytest.ExitCode.INTERRUPTED
+    assert message in result.stdout

@@ -3,10 +3,15 @@
 import json
 import tomllib
 
+import pytest
+
 from tests.contract.upgrade.conftest import COMMITS, LAST, check_out, python_of
 from tests.support.waiting import wait_until
 from tests.systems.ansible.applications import Applications
 from tests.systems.ansible.manual import CHANGES, blocks, installation
+
+pytestmark = pytest.mark.tier("rollout")
+
 
 THREE, FIVE, REPLACED = "zk1 zk2 zk3", "zk1 zk2 zk3 zk4 zk5", "zk1 zk2 zk6"
 LAST_SERVERS = f"{REPLACED} proxy1"

@@ -5,8 +5,12 @@ import shlex
 import sys
 
 import pyrage
+import pytest
 
 from tests.systems.ansible.manual import CHANGES, FIRST_DAY, blocks, installation
+
+pytestmark = pytest.mark.tier("rollout")
+
 
 MEMBERS = "zk1 zk2 zk3"
 

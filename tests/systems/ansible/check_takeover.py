@@ -1,7 +1,12 @@
 """A cluster of the last release is upgraded and rolled back. An older one is upgraded while it is stopped."""
 
+import pytest
+
 from tests.contract.upgrade.conftest import COMMITS, LAST, LAST_LEVEL, check_out, python_of
 from znoded import __version__
+
+pytestmark = pytest.mark.tier("rollout")
+
 
 HAS_NEW_PROGRAM = f"grep -F {__version__} /opt/znoded/lib/*/site-packages/znoded/__init__.py"
 THREE, UPGRADE = "zk1 zk2 zk3", "znoded init . --update --program ~/znoded"

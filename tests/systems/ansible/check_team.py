@@ -5,7 +5,12 @@ import re
 import shutil
 import sys
 
+import pytest
+
 from tests.systems.ansible.manual import CHANGES, FIRST_DAY, GIT_USER, blocks
+
+pytestmark = pytest.mark.tier("rollout")
+
 
 MEMBERS = "zk1 zk2 zk3"
 BACKUPS = CHANGES.with_name("backup-and-restore.md")

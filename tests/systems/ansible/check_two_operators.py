@@ -1,6 +1,11 @@
 """Runs with different limits restart no two voters at once, and one without access to the others can still repair."""
 
+import pytest
+
 from tests.systems.ansible.manual import FIRST_DAY, installation
+
+pytestmark = pytest.mark.tier("rollout")
+
 
 PLAYBOOK = "ansible-playbook deploy.yml"
 

@@ -9,6 +9,9 @@ from tests.systems.consumers.bookkeeper import LAST_NUMBER, Bookies, FewIdsLeft
 from tests.systems.consumers.failovers import leader_killed
 from tests.systems.consumers.jvm import java, logging_jars, output_of
 
+pytestmark = pytest.mark.tier("consumers")
+
+
 SERVER = "org.apache.bookkeeper:bookkeeper-server:4.17.3"
 LOAD = Path(__file__).with_name("BookKeeperLoad.java")
 KINDS = ("write", "read")

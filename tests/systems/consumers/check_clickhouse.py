@@ -2,10 +2,15 @@
 
 from functools import partial
 
+import pytest
+
 from tests.systems.consumers import packages
 from tests.systems.consumers.failovers import leader_killed
 from tests.systems.consumers.web import eventually, fetch
 from znoded.testing.ports import free_port
+
+pytestmark = pytest.mark.tier("consumers")
+
 
 CONFIG = """<yandex>
 <logger><level>information</level><console>1</console></logger>

@@ -9,6 +9,9 @@ from tests.systems.consumers.failovers import leader_killed
 from tests.systems.consumers.hadoop import NODES, Hdfs, Yarn, other
 from tests.systems.consumers.web import eventually
 
+pytestmark = pytest.mark.tier("consumers")
+
+
 #: A new leader gives each session its full timeout again, which is 10 s in Hadoop. With less time between two kills,
 #: the session of a dead daemon would never expire.
 OUTLASTS_A_SESSION_S = 15

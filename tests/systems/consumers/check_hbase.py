@@ -4,8 +4,13 @@ import re
 import time
 from pathlib import Path
 
+import pytest
+
 from tests.systems.consumers.failovers import leader_killed
 from tests.systems.consumers.hbase import PACKAGE, running_hbase
+
+pytestmark = pytest.mark.tier("consumers")
+
 
 #: A killed server is replaced only after this time. HBase's default is 90 s, of which the servers grant 40 s.
 SHORT_SESSIONS = {"zookeeper.session.timeout": 20_000}

@@ -5,9 +5,14 @@ import re
 from collections import Counter
 from pathlib import Path
 
+import pytest
+
 from tests.systems.consumers.failovers import leader_killed
 from tests.systems.consumers.jvm import java, logging_jars, output_of
 from tests.systems.consumers.processes import Processes
+
+pytestmark = pytest.mark.tier("consumers")
+
 
 HELIX = "org.apache.helix:helix-core:1.4.3"
 #: A killed process is replaced only after its session's timeout. Helix's default is 30 s.

@@ -11,6 +11,9 @@ from tests.systems.consumers.failovers import leader_killed
 from tests.systems.consumers.kafka_cluster import BROKERS, Kafka, MutualTls, Open, Sasl
 from znoded.testing.ports import free_port
 
+pytestmark = pytest.mark.tier("consumers")
+
+
 KILL_EVERY_S = 5
 KRAFT_CONTROLLER = 3000
 RETENTION_MS = 123_456_789

@@ -11,6 +11,9 @@ from tests.systems.consumers.jvm import java, logging_jars, output_of, write_pro
 from tests.systems.consumers.web import eventually, fetch
 from znoded.testing.ports import free_port
 
+pytestmark = pytest.mark.tier("consumers")
+
+
 BROKER = "org.apache.pulsar:pulsar-broker:4.0.7"
 #: Only for a metadata store in etcd.
 ETCD_CLIENT = "org.apache.pulsar:jetcd-core-shaded"

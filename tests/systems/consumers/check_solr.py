@@ -3,10 +3,15 @@
 import json
 from functools import partial
 
+import pytest
+
 from tests.systems.consumers import packages
 from tests.systems.consumers.failovers import leader_killed
 from tests.systems.consumers.web import eventually, fetch
 from znoded.testing.ports import free_port
+
+pytestmark = pytest.mark.tier("consumers")
+
 
 JVM_OPTIONS = "-XX:TieredStopAtLevel=1 -Dsolr.metrics.otlpExporterEnabled=false"
 

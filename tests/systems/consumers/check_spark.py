@@ -11,6 +11,9 @@ from tests.systems.consumers.failovers import SLOW_ELECTIONS, leader_killed
 from tests.systems.consumers.web import eventually, fetch
 from znoded.testing.ports import free_port
 
+pytestmark = pytest.mark.tier("consumers")
+
+
 OPENED = ("java.lang", "java.lang.invoke", "java.nio", "java.util", "sun.nio.ch")
 SETTINGS = {
     "deploy.recoveryMode": "ZOOKEEPER",

@@ -2,7 +2,12 @@
 
 import subprocess
 
+import pytest
+
 from tests.systems.consumers import packages
+
+pytestmark = pytest.mark.tier("consumers")
+
 
 TESTS = ["tooz/tests/test_coordination.py", "tooz/tests/test_partitioner.py::TestPartitioner"]
 #: It connects to a fixed port of localhost, and not to the server.

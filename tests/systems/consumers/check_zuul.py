@@ -3,11 +3,16 @@
 import os
 import subprocess
 
+import pytest
+
 from tests.systems.consumers import packages
 from tests.systems.consumers.failovers import SLOW_ELECTIONS, leader_killed
 from znoded.testing import Cluster
 from znoded.testing.certificates import make_certificates
 from znoded.testing.ports import endpoint, free_port
+
+pytestmark = pytest.mark.tier("consumers")
+
 
 MODULES = ["tests.unit.test_zk", "tests.unit.test_event_queues", "tests.unit.test_treecache"]
 

@@ -10,7 +10,7 @@ from tests.support.server_process import free_port
 from tests.support.waiting import WAIT_TIMEOUT_S, wait_until
 from znoded.recipes import CachedConfig
 
-pytestmark = pytest.mark.interop
+pytestmark = [pytest.mark.tier("interop"), pytest.mark.interop]
 
 ZNODES = 1000
 

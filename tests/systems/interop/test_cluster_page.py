@@ -15,6 +15,9 @@ from tests.support.server_process import ROOT
 from tests.support.waiting import wait_until
 from tests.systems.interop.java_programs import VARIANTS, compile_java, curator_class_path
 
+pytestmark = pytest.mark.tier("interop")
+
+
 JAVA = """import java.nio.file.*; import org.apache.curator.framework.*; import org.apache.curator.retry.*;
 class Page { public static void main(String[] arguments) throws Exception { %s client.close(); System.exit(0); } }"""
 

@@ -18,6 +18,8 @@ from tests.cli.znodes.user_programs import UserPrograms
 from tests.support.server_process import free_port
 from tests.systems.interop.java_programs import zookeeper_class_path
 
+pytestmark = pytest.mark.tier("interop")
+
 
 @pytest.fixture(scope="module")
 def zookeeper(parts, tmp_path_factory):

@@ -19,6 +19,9 @@ from znoded.config.values import bind_address
 from znoded.config.zoo_cfg import jaas
 from znoded.config.zoo_cfg.sources import properties
 
+pytestmark = pytest.mark.tier("interop")
+
+
 Parser = Callable[[list[str]], list[dict[str, str] | None]]
 
 #: Hosts are loopback addresses, because ZooKeeper resolves names while it parses.

@@ -23,6 +23,9 @@ from tests.support.waiting import wait_until
 from znoded.jute.errors import ErrorCode
 from znoded.jute.ops import Op
 
+pytestmark = pytest.mark.tier("interop")
+
+
 EXAMPLE = re.search(r"```haproxy\n(.*?)```", (ROOT / "docs/reference/without-init.md").read_text(), re.DOTALL)[1]
 #: Linux serves all of 127.0.0.0/8 on loopback.
 BALANCER, ALLOWED, OTHER = "127.0.0.2", "127.0.0.7", "127.0.0.8"

@@ -13,6 +13,9 @@ from znoded import __version__
 from znoded.command import main
 from znoded.config import load_toml
 
+pytestmark = pytest.mark.tier("interop")
+
+
 DOMAIN = "zk-znoded-peers.infra.svc.cluster.local"
 
 

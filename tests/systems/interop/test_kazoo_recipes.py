@@ -17,6 +17,9 @@ from kazoo.recipe.cache import TreeCache, TreeEvent
 from tests.support.server_process import ServerProcess
 from tests.support.waiting import WAIT_TIMEOUT_S
 
+pytestmark = pytest.mark.tier("interop")
+
+
 # A client that comes back at once when its server does.
 QUICK_RETRY = {"max_tries": -1, "delay": 0.05, "backoff": 1, "max_delay": 0.1}
 

@@ -17,6 +17,9 @@ from tests.support.server_process import ROOT, TWISTD, free_port
 from tests.support.waiting import wait_until
 from tests.systems.interop.java_programs import zookeeper_class_path
 
+pytestmark = pytest.mark.tier("interop")
+
+
 REALM = "EXAMPLE.TEST"
 DEADLINE_S = 90
 KERBEROS, SPNEGO = "1.2.840.113554.1.2.2", "1.3.6.1.5.5.2"

@@ -10,6 +10,8 @@ from tests.support.server_process import ServerProcess
 from tests.systems.interop.web_page import MARKUP, OUT_OF_BOUNDS, connected, sign_in_as_operator, url
 from znoded.recipes import FencedLock
 
+pytestmark = pytest.mark.tier("interop")
+
 
 @pytest.fixture(scope="module")
 def server(tmp_path_factory):

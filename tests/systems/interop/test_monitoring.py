@@ -13,6 +13,9 @@ from tests.systems.interop.java_programs import QUICK_JVM
 from tests.systems.interop.monitoring_survey import UNKNOWN, Seen, new_nodes, survey
 from znoded.status.commands import BY_NAME, COMMANDS
 
+pytestmark = pytest.mark.tier("interop")
+
+
 SERVING = ("standalone", "leader", "follower")
 NOT_SERVING = ("new", "no quorum")
 #: znoded does not serve these: four-letter words, `znoded backup` and `znoded restore` take their place.

@@ -11,6 +11,7 @@ import tomllib
 from contextlib import ExitStack, suppress
 from pathlib import Path
 
+import pytest
 from kazoo.client import KazooClient
 
 from tests.contract.docs.shell_blocks import ShellBlocks
@@ -20,6 +21,9 @@ from tests.systems.interop.java_programs import compile_java, curator_class_path
 from znoded.command import main
 from znoded.config import parse
 from znoded.config.toml_writing import to_toml
+
+pytestmark = pytest.mark.tier("interop")
+
 
 PAGE = (ROOT / "docs/operate/mutual-tls.md").read_text()
 HOSTS = {1: "127.0.0.2", 2: "127.0.0.3", 3: "127.0.0.4"}

@@ -17,6 +17,9 @@ from tests.support.server_process import ROOT, free_port
 from tests.support.waiting import wait_until
 from znoded.client.asyncio_io import asyncio_client
 
+pytestmark = pytest.mark.tier("interop")
+
+
 EXAMPLE = re.search(r"```nginx\n(.*?)```", (ROOT / "docs" / "reference/http-api.md").read_text(), re.DOTALL)[1]
 #: Stricter than nginx's default of 60 s, so that the test need not wait that long.
 READ_TIMEOUT_S = 25

@@ -26,6 +26,9 @@ from tests.support.server_process import ServerProcess, free_port
 from tests.support.waiting import wait_until
 from tests.systems.interop.conftest import Parts
 
+pytestmark = pytest.mark.tier("interop")
+
+
 HOST = "127.0.0.1"
 TTL_S = 5
 DEATH_TIMEOUT_S = 30

@@ -14,6 +14,9 @@ import pytest
 from tests.support.server_process import ROOT, ServerProcess, free_port
 from tests.systems.interop.conftest import Parts
 
+pytestmark = pytest.mark.tier("interop")
+
+
 CASES = Path(__file__).with_name("prometheus_alerts.yml")
 Promtool = Callable[..., subprocess.CompletedProcess[str]]
 

@@ -19,6 +19,9 @@ from znoded.common.key_stores import load_keys, load_trusted
 from znoded.net.tls.contexts import TlsFilesError
 from znoded.testing.certificates import make_certificates
 
+pytestmark = pytest.mark.tier("interop")
+
+
 PASSWORD = "store-secret"
 JAAS = """
 QuorumServer { org.apache.zookeeper.server.auth.DigestLoginModule required user_learner="right"; };

@@ -19,6 +19,9 @@ from tests.support.waiting import wait_until
 from znoded.member.backup import s3
 from znoded.member.backup.store import backups_among
 
+pytestmark = pytest.mark.tier("interop")
+
+
 KEY, SECRET = "test-key", "test-secret"
 
 

@@ -18,6 +18,9 @@ from tests.systems.interop.conftest import Parts
 from tests.systems.interop.java_programs import VARIANTS, compile_java, curator_class_path
 from tests.systems.interop.programs import build, check_names, run_checks
 
+pytestmark = pytest.mark.tier("interop")
+
+
 SOURCES = Path(__file__).parent / "secured"
 LOGIN = "org.apache.zookeeper.server.auth.DigestLoginModule required"
 #: The chart's defaults, but for the addresses, tls.client.auth=need, and ssl.crl from ZOO_CFG_ssl_crl.

@@ -26,6 +26,9 @@ from tests.zab_raft.damage import flip_text
 from znoded.common.word_client import send_word
 from znoded.status.reports import NOT_SERVING
 
+pytestmark = pytest.mark.tier("interop")
+
+
 SECRET = "the secret of this cluster"
 #: A short log and slow snapshots keep a member waiting for as long as a test looks at it.
 TOML = f"""

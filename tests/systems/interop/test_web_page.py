@@ -41,6 +41,8 @@ from znoded.admin.routes.changes import MAX_LISTED
 from znoded.recipes import FencedLock
 from znoded.zab_raft.membership.changes import MemberStatus
 
+pytestmark = pytest.mark.tier("ci", first=True)
+
 
 @pytest.fixture(scope="module")
 def server(browser, tmp_path_factory):
@@ -250,6 +252,7 @@ def test_locks_show_holders_tokens_and_queues(page, expect, server, client):
     expect(rows).to_contain_text(["holder10.0.0.7"])
 
 
+@pytest.mark.tier("interop")
 def test_the_load_shows_paths_that_are_written_in_turn_as_equal(page, expect, server, client):
     def write_in_turn():
         for path in cycle(paths):
@@ -269,6 +272,7 @@ def test_the_load_shows_paths_that_are_written_in_turn_as_equal(page, expect, se
         thread.join()
 
 
+@pytest.mark.tier("interop")
 def test_a_kazoo_semaphore_shows_its_leases_as_holders_and_its_lock_as_waiters(page, expect, server, client):
     first, second, third = (client.Semaphore("/pool/kazoo", name, max_leases=2) for name in ("one", "two", "three"))
     assert first.acquire()
@@ -290,6 +294,7 @@ def test_a_kazoo_semaphore_shows_its_leases_as_holders_and_its_lock_as_waiters(p
     expect(page.locator("main")).to_contain_text("Free")
 
 
+@pytest.mark.tier("interop")
 def test_a_curator_semaphore_does_not_count_the_lease_that_its_first_waiter_has_asked_for(page, expect, server, client):
     for name in "leases/one", "leases/two", "locks/three", "leases/three", "locks/four":
         folder, owner = name.split("/")
@@ -305,6 +310,7 @@ def test_a_curator_semaphore_does_not_count_the_lease_that_its_first_waiter_has_
     expect(page.locator("pre.value")).to_have_text("four")
 
 
+@pytest.mark.tier("interop")
 def test_every_filter_ignores_the_case_of_any_script(page, expect, start_server):
     server = start_server(f'[auth]\nsuper_digest = "{identity("super").removeprefix("digest:")}"\n')
     found = {"équipe": "Équipe-Zürich", "москва": "Москва", "STRASSE": "straße", "CAFÉ": "cafe\u0301"}
@@ -321,6 +327,7 @@ def test_every_filter_ignores_the_case_of_any_script(page, expect, start_server)
                 expect(page.locator(names)).to_have_text([re.compile(f"^/?{name}$")])
 
 
+@pytest.mark.tier("interop")
 def test_a_revert_command_says_what_else_it_undoes(page, expect, server, client):
     client.create("/undo/below", b"old", makepath=True)
     client.set("/undo", b"mistake")
@@ -337,6 +344,7 @@ def test_a_revert_command_says_what_else_it_undoes(page, expect, server, client)
     assert [client.get(path)[0] for path in ("/undo", "/undo/below")] == [b"", b"old"]
 
 
+@pytest.mark.tier("interop")
 def test_an_acl_change_shows_both_acls(page, expect, server, client):
     client.create("/rights")
     client.set_acls("/rights", [make_acl("world", "anyone", read=True), make_digest_acl(MARKUP, "pw", write=True)])
@@ -346,6 +354,7 @@ def test_an_acl_change_shows_both_acls(page, expect, server, client):
         expect(page.locator("main")).to_contain_text(f"ACL before{before}ACL after{after}")
 
 
+@pytest.mark.tier("interop")
 def test_keys_wait_for_the_rows_that_they_act_on(page, expect, server, client):
     transaction = client.transaction()
     for path in "/keys", *(f"/keys/n{number:03}" for number in range(400)), "/keys/n000/a", "/keys/n000/b":
@@ -369,6 +378,7 @@ def test_keys_wait_for_the_rows_that_they_act_on(page, expect, server, client):
     expect(page).to_have_url(url(server, "tree/keys/n211"))
 
 
+@pytest.mark.tier("interop")
 def test_the_cursor_keeps_its_name_and_no_filter_hides_an_opened_znode(page, expect, server, client):
     for name in "bcd":
         client.create(f"/steady/{name}", makepath=True)
@@ -748,6 +758,7 @@ def press_and_lose_the_answer(page, expect, *names: str) -> None:
     expect(page.locator(".editor")).to_contain_text("may or may not be committed")
 
 
+@pytest.mark.tier("interop")
 def test_a_write_whose_answer_was_lost_is_already_done(page, expect, editable, other):
     other.create("/lost")
     page.goto(url(editable, "tree/lost"))
@@ -769,6 +780,7 @@ def test_a_write_whose_answer_was_lost_is_already_done(page, expect, editable, o
     expect(page).to_have_url(url(editable, "tree/lost"))
 
 
+@pytest.mark.tier("interop")
 def test_a_lost_answer_is_told_apart_from_the_writes_of_others(page, expect, editable, other):
     other.create("/unsure/old", makepath=True)
     page.goto(url(editable, "tree/unsure"))
@@ -808,6 +820,7 @@ AS_SEEN = """(element) => {
 PEACE, WORLD = "שלום", "عالم"
 
 
+@pytest.mark.tier("interop")
 def test_right_to_left_text_keeps_its_place_in_paths_and_values(page, expect, editable, other):
     def check(selector, text):
         """Only the letters of each word run from right to left."""
@@ -851,6 +864,7 @@ def test_right_to_left_text_keeps_its_place_in_paths_and_values(page, expect, ed
         check(selector, text)
 
 
+@pytest.mark.tier("interop")
 def test_every_view_can_be_read_in_a_window_of_375_px(page, expect, editable, other):
     def check(text):
         expect(page.locator("body")).to_contain_text(text)
@@ -931,6 +945,7 @@ def test_a_certificate_writes_from_the_own_page_and_from_no_other(browser, expec
         assert client.exists("/forged")
 
 
+@pytest.mark.tier("interop")
 def test_a_follower_and_a_proxy_edit_and_show_the_roles_and_the_logins_at_others(page, expect, tmp_path):
     toml = f'{EDIT}[auth]\nsuper_digest = "{identity("super").removeprefix("digest:")}"\n'
     with (
@@ -952,6 +967,7 @@ def test_a_follower_and_a_proxy_edit_and_show_the_roles_and_the_logins_at_others
             expect(page.locator("section", has_text="Your role")).to_contain_text("digest:<b>ann:xwriter")
 
 
+@pytest.mark.tier("interop")
 def test_the_page_of_a_cell_edits_only_what_belongs_there(page, expect, tmp_path):
     with Tier(tmp_path, more=EDIT) as tier:
         tier.start(tier.east, tier.west, tier.proxy)
@@ -965,6 +981,7 @@ def test_the_page_of_a_cell_edits_only_what_belongs_there(page, expect, tmp_path
         expect(page.locator(".editor")).to_contain_text("this tenant is in cell west")
 
 
+@pytest.mark.tier("interop")
 def test_a_server_with_workers_and_a_required_login_is_edited_after_a_sign_in(page, expect, tmp_path):
     toml = f'{EDIT}[client]\nworkers = 1\n[auth]\nrequire = ["sasl"]\nsasl_users.ann = "pw"'
     with ServerProcess(tmp_path, toml) as server:

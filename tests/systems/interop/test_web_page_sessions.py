@@ -1,9 +1,13 @@
 """The Sessions tab in a real browser: a lock's holder while it lives, and after its end."""
 
+import pytest
+
 from tests.cli.running import Znoded
 from tests.support.server_process import ServerProcess
 from tests.systems.interop.web_page import MARKUP, OUT_OF_BOUNDS, connected, sign_in_as_operator, url
 from znoded.common.lock_queue import name_prefixes
+
+pytestmark = pytest.mark.tier("interop")
 
 
 def test_a_session_shows_why_it_ended_and_what_went_with_it(page, expect, tmp_path):

@@ -13,6 +13,9 @@ import pytest
 from tests.support.server_process import ServerProcess
 from tests.systems.interop.conftest import Parts
 
+pytestmark = pytest.mark.tier("interop")
+
+
 Shell = Callable[[str], str]
 
 

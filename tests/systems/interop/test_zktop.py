@@ -13,11 +13,15 @@ import time
 from collections.abc import Callable
 from multiprocessing.connection import wait
 
+import pytest
 from kazoo.client import KazooClient
 
 from tests.support.server_process import ServerProcess
 from tests.support.waiting import WAIT_TIMEOUT_S
 from tests.systems.interop.conftest import Parts
+
+pytestmark = pytest.mark.tier("interop")
+
 
 ROWS, COLUMNS = 24, 100
 SCREEN_TIMEOUT_S = 30.0

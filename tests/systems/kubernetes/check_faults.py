@@ -2,6 +2,9 @@
 
 import pytest
 
+pytestmark = pytest.mark.tier("kubernetes")
+
+
 WAITS = "the stop waits: the quorum needs this member"
 
 

@@ -1,6 +1,11 @@
 """A release's life under a client that writes."""
 
+import pytest
+
 from tests.systems.kubernetes.release import Release
+
+pytestmark = pytest.mark.tier("kubernetes")
+
 
 LOSE_ALL = "kubectl delete pod --selector app.kubernetes.io/instance=znoded --grace-period=0 --force"
 CERTIFICATES = """

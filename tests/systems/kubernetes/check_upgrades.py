@@ -1,9 +1,13 @@
 """What the last release installed is upgraded in place, and rolled back."""
 
+import pytest
+
 from tests.contract.upgrade.conftest import COMMITS, LAST, LAST_LEVEL, python_of
 from tests.support.server_process import ROOT
 from tests.systems.interop.helm_chart import CHART
 from znoded import __version__
+
+pytestmark = pytest.mark.tier("kubernetes")
 
 
 def test_the_last_chart_is_upgraded_and_rolled_back(release):

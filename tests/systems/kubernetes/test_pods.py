@@ -19,6 +19,9 @@ from tests.support.server_process import free_port
 from tests.support.waiting import wait_until
 from znoded.net.reloaded import CHECK_INTERVAL_S
 
+pytestmark = pytest.mark.tier("servers")
+
+
 NUMBERS = (1, 2, 3)
 #: The only DNS of a member: a file for each name, with its address.
 DNS = """

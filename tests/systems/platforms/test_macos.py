@@ -17,6 +17,9 @@ from tests.testing.programs import run_program
 from znoded.client.asyncio_io import asyncio_client
 from znoded.testing.ports import endpoint, free_port
 
+pytestmark = pytest.mark.tier("servers")
+
+
 FIXTURES_AND_LIBRARIES = """
 import asyncio, os, sys, tempfile
 from tests.support.waiting import wait_until
@@ -94,6 +97,7 @@ def test_serve_runs_a_cluster_until_it_is_stopped(tmp_path):
     assert serve.returncode == 0
 
 
+@pytest.mark.tier("ci")
 @pytest.mark.parametrize(
     ("command", "arguments"),
     [

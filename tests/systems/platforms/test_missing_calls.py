@@ -13,6 +13,7 @@ NEEDS_LINUX = "znoded lock needs Linux, with /proc mounted\n"
 NO_PROC = "os.path.isdir = lambda path, real=os.path.isdir: real(path) and not str(path).startswith('/proc')"
 
 
+@pytest.mark.tier("servers")
 @pytest.mark.parametrize(
     ("removal", "arguments", "message"),
     [

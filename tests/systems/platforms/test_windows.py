@@ -4,12 +4,17 @@ import json
 import subprocess
 import sys
 
+import pytest
+
 from tests.systems.platforms.systems import WINDOWS
 from tests.testing.programs import run_program
 from znoded.cli.command_table import SERVER_COMMANDS, SUBCOMMANDS
 from znoded.testing import Server
 from znoded.testing.certificates import make_certificates
 from znoded.testing.ports import endpoint, free_port
+
+pytestmark = pytest.mark.tier("servers")
+
 
 NEEDS_POSIX = "needs Linux or macOS; on Windows, use WSL"
 LIBRARIES = """
@@ -116,6 +121,7 @@ def test_each_command_has_its_help_or_says_what_it_needs():
     assert all(status == 0 and output.startswith("Usage:") for status, output, _ in results[len(refused) :])
 
 
+@pytest.mark.tier("ci")
 def test_pytest_runs_and_a_fixture_says_what_it_needs(tmp_path):
     (tmp_path / "test_user.py").write_text(USER_TESTS)
     command = [sys.executable, "-m", "pytest", "-p", "znoded.testing.plugin", "-p", "no:faulthandler", "-rN"]

@@ -19,6 +19,9 @@ from tests.support.pki import Pki
 from tests.support.server_process import ServerProcess
 from tests.support.waiting import wait_until
 
+pytestmark = pytest.mark.tier("servers")
+
+
 #: What the balancer says that its clients' address is. Nothing connects to it.
 CLIENT_HOST = "192.0.2.7"
 
@@ -115,6 +118,7 @@ def test_clients_behind_a_balancer_and_workers_follow_their_tenant(tmp_path):
         assert "Traceback" not in tier.log()
 
 
+@pytest.mark.tier("test", page="operate/moving-tenants.md")
 def test_a_client_that_is_pointed_at_the_target_gets_a_new_session(tmp_path):
     with Tier(tmp_path) as tier:
         tier.start(tier.east, tier.west)

@@ -22,6 +22,9 @@ from znoded.cli.connection.options import connection_of
 from znoded.cli.tenants.move import AdminCluster
 from znoded.cli.tenants.mover import Mover
 
+pytestmark = pytest.mark.tier("servers")
+
+
 LOGIN = [("digest", "super:pw")]
 
 

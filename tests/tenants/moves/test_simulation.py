@@ -28,6 +28,9 @@ from znoded.tree.moves import copy
 from znoded.tree.moves.state import Phase, TenantState
 from znoded.tree.znode import data_of
 
+pytestmark = pytest.mark.tier("fixed-seeds")
+
+
 SEEDS = int(os.environ.get("ZNODED_MOVE_SEEDS", "10"))
 STEPS = 500
 TIMEOUT_MS = 4000

@@ -68,6 +68,7 @@ def test_a_change_gives_a_sound_configuration_or_is_refused(
         assert after.outgoing == before.voters
 
 
+@pytest.mark.tier("ci")
 @given(configurations(), st.lists(STEPS, min_size=1, max_size=4))
 def test_a_joint_change_ends_where_its_steps_lead_one_by_one(before: Configuration, steps: list[Step]) -> None:
     if before.joint or refuses(before, enter_joint(*steps)):
@@ -81,6 +82,7 @@ def test_a_joint_change_ends_where_its_steps_lead_one_by_one(before: Configurati
     assert through_joint == one_by_one
 
 
+@pytest.mark.tier("ci")
 @given(configurations(), st.lists(STEPS, min_size=1, max_size=3))
 def test_majorities_before_and_after_a_change_overlap(before: Configuration, steps: list[Step]) -> None:
     """Every quorum of the old configuration shares a member with every quorum of the new one."""

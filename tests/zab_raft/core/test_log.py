@@ -306,6 +306,7 @@ def test_only_applied_entries_above_the_limit_are_evicted() -> None:
     assert stored.slice(stored.first_index, 9) == entries[6:]
 
 
+@pytest.mark.tier("ci")
 @pytest.mark.parametrize("is_forgotten", [False, True])
 def test_a_long_log_leaves_memory_in_short_steps(is_forgotten: bool) -> None:
     entries = entries_of([1] * 20 * EVICTION_ENTRIES + [2, 3])

@@ -13,6 +13,9 @@ import pytest
 
 from tests.zab_raft.core.simulation import Simulation
 
+pytestmark = pytest.mark.tier("fixed-seeds")
+
+
 SEEDS = int(os.environ.get("ZNODED_SEEDS", "24"))
 FAILED_ONCE: tuple[int, ...] = (5302,)
 

@@ -209,6 +209,7 @@ def failover(seed, voters, running, write_ticks):
     return now / write_ticks, len(leading_terms)
 
 
+@pytest.mark.tier("units")
 @pytest.mark.parametrize(("voters", "running"), [(3, 2), (3, 3), (4, 4), (5, 4)])
 def test_rival_candidates_seldom_depose_the_leader_that_slow_disks_elect(voters, running):
     writes, leaders = zip(*(failover(seed, voters, running, write_ticks=25) for seed in range(30)), strict=True)

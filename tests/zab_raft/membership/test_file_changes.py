@@ -151,6 +151,7 @@ def after(history, reconfig):
     return cluster
 
 
+@pytest.mark.tier("ci")
 @given(histories, st.booleans(), st.lists(numbers))
 def test_restarts_with_unchanged_files_change_nothing(history, reconfig, restarted):
     cluster = after(history, reconfig)
@@ -160,6 +161,7 @@ def test_restarts_with_unchanged_files_change_nothing(history, reconfig, restart
     assert cluster.version == version
 
 
+@pytest.mark.tier("ci")
 @given(histories, st.booleans(), files, st.sampled_from([1, 2, 3]), files)
 def test_no_single_file_undoes_a_change(history, reconfig, other, number, stale):
     cluster = after(history, reconfig)

@@ -111,11 +111,13 @@ memberships = st.builds(
 )
 
 
+@pytest.mark.tier("units")
 @given(memberships)
 def test_a_membership_comes_back_from_its_bytes(membership: Membership) -> None:
     assert Membership.decode(membership.encode()) == membership
 
 
+@pytest.mark.tier("units")
 @given(memberships, st.data())
 def test_other_bytes_are_refused(membership: Membership, data: st.DataObject) -> None:
     encoded = membership.encode()

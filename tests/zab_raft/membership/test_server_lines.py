@@ -62,6 +62,7 @@ def test_a_refusal_says_what_would_be_right() -> None:
         parse_server(3, "h:1")
 
 
+@pytest.mark.tier("ci")
 @given(members)
 def test_what_is_written_is_read_again(member: Member) -> None:
     (again,) = parse_members(member.line)
@@ -69,6 +70,7 @@ def test_what_is_written_is_read_again(member: Member) -> None:
     assert again == (member if member.election_port else replace(member, election_port=again.election_port))
 
 
+@pytest.mark.tier("ci")
 @given(members)
 def test_java_clients_find_two_different_ports(member: Member) -> None:
     host, port, election_port, _ = member.line.partition("=")[2].partition(";")[0].rsplit(":", 3)

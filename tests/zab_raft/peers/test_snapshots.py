@@ -110,6 +110,7 @@ def test_a_snapshot_arrives_whole(loop: Loop, pair: tuple[Member, Member], tmp_p
     checkpoint.close()
 
 
+@pytest.mark.tier("units")
 def test_no_large_chunk_is_lost_on_a_line_that_is_slower_than_the_disk(
     loop: Loop, pair: tuple[Member, Member], tmp_path: Path
 ) -> None:
@@ -130,6 +131,7 @@ def test_no_large_chunk_is_lost_on_a_line_that_is_slower_than_the_disk(
     checkpoint.close()
 
 
+@pytest.mark.tier("units")
 @pytest.mark.parametrize("large", ["data", "acls"])
 def test_the_largest_values_of_the_history_arrive(
     loop: Loop, pair: tuple[Member, Member], tmp_path: Path, large: str
@@ -165,6 +167,7 @@ def test_an_empty_state_arrives(loop: Loop, pair: tuple[Member, Member], tmp_pat
     checkpoint.close()
 
 
+@pytest.mark.tier("ci")
 def test_a_snapshot_that_broke_off_goes_on_where_it_was(
     loop: Loop, pair: tuple[Member, Member], tmp_path: Path
 ) -> None:
@@ -184,6 +187,7 @@ def test_a_snapshot_that_broke_off_goes_on_where_it_was(
     checkpoint.close()
 
 
+@pytest.mark.tier("ci")
 def test_nothing_is_read_while_a_lost_connection_is_made_again(
     loop: Loop, pair: tuple[Member, Member], tmp_path: Path
 ) -> None:
@@ -210,6 +214,7 @@ def test_nothing_is_read_while_a_lost_connection_is_made_again(
     checkpoint.close()
 
 
+@pytest.mark.tier("units")
 def test_a_member_that_restarts_keeps_what_it_has(loop: Loop, member: Make, tmp_path: Path) -> None:
     leader, lagging = member(1), member(2)
     connect(loop, leader, lagging)
@@ -263,6 +268,7 @@ def test_what_is_left_of_another_snapshot_is_thrown_away(
     checkpoint.close()
 
 
+@pytest.mark.tier("ci")
 def test_a_newer_stream_takes_the_place_of_an_older_one(
     loop: Loop, pair: tuple[Member, Member], tmp_path: Path
 ) -> None:
@@ -338,6 +344,7 @@ def test_a_snapshot_for_a_stranger_fails(loop: Loop, pair: tuple[Member, Member]
     checkpoint.close()
 
 
+@pytest.mark.tier("ci")
 def test_the_rate_is_kept(loop: Loop, member: Make, tmp_path: Path) -> None:
     leader, lagging = member(1, snapshot_bytes_per_second=1), member(2)
     connect(loop, leader, lagging)
@@ -351,6 +358,7 @@ def test_the_rate_is_kept(loop: Loop, member: Make, tmp_path: Path) -> None:
     checkpoint.close()
 
 
+@pytest.mark.tier("ci")
 def test_who_leads_no_longer_streams_no_longer(loop: Loop, pair: tuple[Member, Member], tmp_path: Path) -> None:
     leader, lagging = pair
     checkpoint = filled(tmp_path / "state", nodes=60_000)
@@ -364,6 +372,7 @@ def test_who_leads_no_longer_streams_no_longer(loop: Loop, pair: tuple[Member, M
     checkpoint.close()
 
 
+@pytest.mark.tier("ci")
 def test_a_member_that_is_removed_gets_no_more(loop: Loop, pair: tuple[Member, Member], tmp_path: Path) -> None:
     leader, lagging = pair
     checkpoint = filled(tmp_path / "state", nodes=60_000)

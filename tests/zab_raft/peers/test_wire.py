@@ -87,6 +87,7 @@ def test_a_frame_comes_back_as_it_was(framed: tuple[FrameKind, Any]) -> None:
     assert type(record) is type(framed[1])
 
 
+@pytest.mark.tier("ci")
 @given(appends())
 def test_entries_come_back_as_entries(message: AppendRequest) -> None:
     _, decoded = decode_frame(payload_of(FrameKind.RAFT, message))

@@ -78,6 +78,7 @@ def test_an_upgrade_records_the_directories_that_were_seen_and_gives_no_voters_i
     assert (cell[3].started.called, recorded(cell[1])[3]) == (False, "")
 
 
+@pytest.mark.tier("ci")
 @pytest.mark.parametrize(
     ("at_voter", "at_learner", "joins"),
     [(None, None, True), (None, "old", False), ("old", "new", False), ("new", "old", True), ("new", "new", True)],

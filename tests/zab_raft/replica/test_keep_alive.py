@@ -32,6 +32,7 @@ def test_the_term_lasts_only_with_signs_of_life(tmp_path, numbers, keeps_alive):
     assert (cell[1].replica.leads and cell[1].replica.term == term) == keeps_alive
 
 
+@pytest.mark.tier("ci")
 def test_a_leader_that_stays_busy_is_replaced(tmp_path):
     cell = Cell(tmp_path).start()
     be_busy(cell, (1,), BUSY_LIMIT_S + 5)

@@ -218,6 +218,7 @@ def test_portions_are_sorted_and_small() -> None:
     assert [len(part.items) for part in big] == [1] * 5
 
 
+@pytest.mark.tier("ci")
 @pytest.mark.parametrize("count", [0, 1, 2048, 2049, 70_000])
 @pytest.mark.parametrize("stride", [1, -1, 7919])
 def test_keys_are_sorted_in_short_steps_whatever_their_order(
@@ -247,6 +248,7 @@ def test_a_large_increment_is_spread_over_small_transactions(tmp_path: Path, mon
     assert table(store, b"nodes") == values
 
 
+@pytest.mark.tier("ci")
 def test_an_increment_takes_little_memory_beside_what_changed(tmp_path: Path) -> None:
     changes: Changes = {b"nodes": {b"/%d" % number: b"" for number in range(50_000)}}
     store = Checkpoint(str(tmp_path))

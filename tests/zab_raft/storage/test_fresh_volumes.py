@@ -31,6 +31,7 @@ def data(quick_path):
     assert all((quick_path / "data" / folder / name).is_dir() for folder in FOLDERS for name in NAMES)
 
 
+@pytest.mark.tier("servers")
 def test_a_server_starts_and_restarts(data):
     with ServerProcess(data.parent) as server:
         with closing(RawClient(server.port, 10_000)) as client:

@@ -5,6 +5,11 @@ from __future__ import annotations
 import subprocess
 import sys
 
+import pytest
+
+pytestmark = pytest.mark.tier("servers")
+
+
 WITHOUT_CTYPES = """
 import sys
 sys.modules["_ctypes"] = None

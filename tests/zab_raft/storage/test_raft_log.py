@@ -254,6 +254,7 @@ def test_missing_segment_is_damage(tmp_path: Path) -> None:
         read(tmp_path)
 
 
+@pytest.mark.tier("ci")
 @given(
     st.lists(
         st.tuples(st.integers(1, 1 << 60), st.sampled_from(EntryKind), st.binary(max_size=50)), min_size=0, max_size=20

@@ -7,7 +7,7 @@ from tests.methods.mutants.generated import cache
 from tests.methods.mutants.generated.bytecode import PROBES_PER_FILE, as_file, with_probes
 from tests.methods.mutants.generated.sandbox import map_in_workers
 from tests.methods.mutants.targets import ROOT
-from tests.support.tiers.table import TEST, Tiers
+from tests.support.tiers.table import TEST, possible_in
 
 SOURCES = sorted(str(path.relative_to(ROOT)) for path in (ROOT / "znoded").rglob("*.py"))
 
@@ -35,9 +35,8 @@ def probed(source):
 
 def reach_of(test_files, sources, jobs):
     """Return each test's `Reach` by its id. A file runs again if it has changed, or one of `sources` that it ran."""
-    tiers = Tiers.read()
     digests = {source: cache.file_digest(source) for source in SOURCES}
-    versions = {file: _version(file, tiers) for file in test_files if TEST in tiers.possible_in(file)}
+    versions = {file: cache.file_digest(file) for file in test_files if TEST in possible_in(ROOT / file)}
     found, stale = {}, []
     for file, version in versions.items():
         ran, tests = cache.load(f"reach/{file}", version) or (None, None)
@@ -60,9 +59,3 @@ def reach_of(test_files, sources, jobs):
     for test in (test for test, reach in found.items() if not reach):
         print(f"left out, since it fails in the sandbox or with probes: {test}", file=sys.stderr)
     return {test: reach for test, reach in found.items() if reach}
-
-
-def _version(file, tiers):
-    """What decides which tests a file has in `make test`."""
-    rows = {row: tier for row, tier in tiers.rows.items() if row.startswith(file)}
-    return cache.file_digest(file), tiers.of(file), rows

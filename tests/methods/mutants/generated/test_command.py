@@ -4,7 +4,12 @@ import os
 import subprocess
 import sys
 
+import pytest
+
 from tests.methods.mutants.__main__ import copy_code
+
+pytestmark = pytest.mark.tier("mutants")
+
 
 SOURCE = """\
 import os

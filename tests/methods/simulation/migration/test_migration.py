@@ -14,12 +14,16 @@ from tests.methods.simulation.migration.site import Flaw
 from tests.zab_raft.core.history import Violation
 from znoded.migrate.in_place.steps import Action
 
+pytestmark = pytest.mark.tier("fixed-seeds")
+
+
 #: By hand and in place, each with proxies and without.
 SEEDS = (0, 2, 7, 14, 19, 27)
 #: These once found a stale sync, an undo that never ended, a late freeze, and faults of the checks and of the model.
 FAILED_ONCE = (266, 364, 1798868148, 1798868884, 1798868911, 1798868970, 1798984961, 1799500113)
 
 
+@pytest.mark.tier("test", only=["2"])
 @pytest.mark.parametrize("seed", [*SEEDS, *FAILED_ONCE])
 def test_a_simulated_migration_keeps_every_invariant(seed: int) -> None:
     run(seed)
@@ -30,6 +34,7 @@ def test_the_same_seed_is_the_same_run_to_the_byte(seed: int) -> None:
     assert run(seed).world.digest.digest() == run(seed).world.digest.digest()
 
 
+@pytest.mark.tier("planted-migration")
 def test_the_seeds_try_what_they_are_meant_to_try() -> None:
     wanted = {
         "cutover", "finish", "abort", "go back", "second cutover", "alarm", "diverge", "force", "discard",
@@ -69,6 +74,7 @@ NEEDED = {
 }
 
 
+@pytest.mark.tier("planted-migration")
 @pytest.mark.parametrize("fault", BUGS | IN_PLACE)
 def test_a_planted_fault_is_found(fault: str, monkeypatch: pytest.MonkeyPatch) -> None:
     for odds in NEEDED.get(fault, ()):

@@ -13,6 +13,9 @@ from tests.systems.interop.conftest import Parts
 from tests.systems.interop.member import Member, member
 from tests.systems.interop.programs import Conversation, Report, build, check_names, run_checks
 
+pytestmark = pytest.mark.tier("interop")
+
+
 SOURCES = Path(__file__).parent / "c"
 TOOL_FOLDER = "/usr/lib/zookeeper/bin"
 

@@ -11,6 +11,9 @@ from tests.systems.interop.conftest import Parts
 from tests.systems.interop.member import member
 from tests.systems.interop.programs import Report, build, check_names, run_checks
 
+pytestmark = pytest.mark.tier("interop")
+
+
 SOURCES = Path(__file__).parent / "go"
 GO_LIBRARIES = "/usr/share/gocode"
 

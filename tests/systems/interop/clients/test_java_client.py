@@ -12,6 +12,9 @@ from tests.systems.interop.java_programs import CLIENT_VERSIONS, client_class_pa
 from tests.systems.interop.member import member
 from tests.systems.interop.programs import Report, check_names, run_checks
 
+pytestmark = pytest.mark.tier("interop")
+
+
 SOURCES = Path(__file__).parent / "java"
 OLDEST_SOURCES = Path(__file__).parent / "java_3_4"
 #: Its SASL code logs through log4j.

@@ -5,6 +5,7 @@ import subprocess
 import threading
 from pathlib import Path
 
+import pytest
 from kazoo.client import KazooClient
 
 from tests.cli.running import Znoded
@@ -14,6 +15,9 @@ from tests.support.waiting import wait_until
 from tests.systems.interop.java_programs import compile_java, curator_class_path
 from znoded.cli.backup.restore import read_backup
 from znoded.cli.backup.source import BackupSource
+
+pytestmark = pytest.mark.tier("interop")
+
 
 TIMEOUT_MS = 9000
 

@@ -10,6 +10,9 @@ from tests.systems.interop.conftest import Parts
 from tests.systems.interop.member import SUPER_PASSWORD, member
 from tests.systems.interop.programs import Report, check_names, run_checks
 
+pytestmark = pytest.mark.tier("interop")
+
+
 SOURCES = Path(__file__).parent / "node"
 PACKAGE = "node_modules/node-zookeeper-client/package.json"
 

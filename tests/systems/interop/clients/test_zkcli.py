@@ -12,6 +12,9 @@ from tests.systems.interop.conftest import Parts
 from tests.systems.interop.java_programs import CLIENT_VERSIONS, QUICK_JVM, client_class_path
 from tests.systems.interop.member import SUPER_PASSWORD, member
 
+pytestmark = pytest.mark.tier("interop")
+
+
 SCRIPT_TIMEOUT_S = 120
 MAIN_CLASS = "org.apache.zookeeper.ZooKeeperMain"
 

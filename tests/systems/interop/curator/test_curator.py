@@ -22,6 +22,9 @@ from tests.systems.interop.member import CONFIGURATION, SUPER_PASSWORD, cell, me
 from tests.systems.interop.programs import Conversation, Report, check_names, run_checks
 from znoded.recipes import FencedLock
 
+pytestmark = pytest.mark.tier("interop")
+
+
 HERE = Path(__file__).parent
 CHECKS = check_names(HERE, "*Checks.java", r'checks\.add\("(\w+)"')
 #: What a proxy cannot be asked, with the reason. `test_ensemble_tracking_stays_on_the_proxies` checks what it does.
@@ -108,6 +111,7 @@ def killed_leaders(members: CellProcesses) -> Iterator[list[int]]:
     assert not errors, errors
 
 
+@pytest.mark.tier("ci", only=["newest-*"])
 @pytest.mark.parametrize("name", CHECKS)
 def test_curator_on_a_cell(cell_report: Report, name: str) -> None:
     cell_report.expect_ok(name)

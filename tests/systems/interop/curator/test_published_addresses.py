@@ -3,6 +3,8 @@
 import shlex
 from pathlib import Path
 
+import pytest
+
 from tests.cli.running import Znoded
 from tests.support.cluster_processes import CellProcesses
 from tests.support.server_process import free_port
@@ -11,6 +13,8 @@ from tests.systems.interop.java_programs import compile_java, curator_class_path
 from tests.systems.interop.programs import Conversation
 from znoded.cli.cluster.address_checks import probe_addresses, published_at_hosts
 from znoded.cli.connection.zk_client import Connection
+
+pytestmark = pytest.mark.tier("interop")
 
 
 def test_curator_keeps_its_lock_after_the_mend(parts, tmp_path, tmp_path_factory):

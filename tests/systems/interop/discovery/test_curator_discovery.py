@@ -14,6 +14,9 @@ from znoded.client.asyncio_io import asyncio_client
 from znoded.recipes import Discovery, Instance, Registration
 from znoded.testing import Server
 
+pytestmark = pytest.mark.tier("interop")
+
+
 PATH = "/services/billing"
 #: Each payload, and how Java prints it.
 PAYLOADS = [
@@ -33,6 +36,7 @@ def java(request, parts, tmp_path):
     return compile_java(parts, maven_class_path(parts, *libraries), Path(__file__).parent, tmp_path)
 
 
+@pytest.mark.tier("ci", only=["newest"])
 def test_each_side_finds_and_replaces_the_instances_of_the_other(java):
     async def over_http():
         async with asyncio_client(server.api_hosts) as client:

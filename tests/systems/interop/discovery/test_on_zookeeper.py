@@ -8,6 +8,9 @@ from tests.support.server_process import free_port
 from tests.support.waiting import WAIT_TIMEOUT_S, wait_until
 from znoded.recipes import Discovery, Registration
 
+pytestmark = pytest.mark.tier("interop")
+
+
 PATH = "/services/billing"
 
 

@@ -12,6 +12,9 @@ from znoded.client.asyncio_io import asyncio_client
 from znoded.recipes import Discovery, Registration
 from znoded.testing import Server
 
+pytestmark = pytest.mark.tier("interop")
+
+
 PATH = "/services/billing"
 LIBRARIES = (
     "org.springframework.cloud:spring-cloud-zookeeper-discovery:4.1.2",

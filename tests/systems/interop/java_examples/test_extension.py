@@ -14,6 +14,8 @@ from tests.systems.interop.java_examples.module import JUNIT
 from tests.systems.interop.java_programs import QUICK_JVM, compile_files, maven_class_path
 from tests.systems.interop.programs import PROGRAM_TIMEOUT_S, Conversation
 
+pytestmark = pytest.mark.tier("interop")
+
 
 @pytest.fixture(scope="module")
 def java(jar, parts, tmp_path_factory):

@@ -10,6 +10,8 @@ from znoded.jute.ops import Op
 from znoded.recipes import FencedLock
 from znoded.testing import Server
 
+pytestmark = pytest.mark.tier("interop")
+
 
 @pytest.fixture
 def proxy(holder, client, znoded_server):

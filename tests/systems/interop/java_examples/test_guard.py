@@ -22,6 +22,9 @@ from tests.systems.interop.programs import Conversation
 from znoded.fencing import FencingGuard, StaleToken
 from znoded.recipes import FencedLock
 
+pytestmark = pytest.mark.tier("interop", first=True)
+
+
 BOTH = only("postgresql", "mariadb")
 ADD, READ = "UPDATE account SET balance = balance + 10", "SELECT balance FROM account"
 #: Tables of MariaDB that an application made itself: each has another kind of counter, or none.
@@ -76,6 +79,7 @@ def replace_table(python, columns, engine="InnoDB"):
     execute(python, f"CREATE TABLE fencing_tokens ({columns}) ENGINE={engine}")
 
 
+@pytest.mark.tier("ci")
 def test_the_jar_comes_with_sources_and_javadoc(jar):
     for kind, name in ("sources", "znoded/FencingGuard.java"), ("javadoc", "znoded/FencingGuard.html"):
         assert zipfile.Path(jar.with_stem(f"{jar.stem}-{kind}"), name).exists()
@@ -90,11 +94,13 @@ def test_the_guard_needs_no_library(parts, tmp_path):
     assert (tmp_path / "znoded/FencingGuard.class").exists()
 
 
+@pytest.mark.tier("ci", only=["newest"])
 def test_the_pages_failover_test_passes_and_leaves_no_data(users_report):
     assert [users_report.get(count) for count in ("tests", "failures", "errors", "skipped")] == ["1", "0", "0", "0"]
     assert not list(Path(property_of(users_report, "java.io.tmpdir")).glob("znoded-*"))
 
 
+@pytest.mark.tier("ci", only=["newest-*"])
 @BOTH
 def test_the_page_runs(users_report, database, client, znoded_server):
     java = ["java", *QUICK_JVM, "-cp", property_of(users_report, "surefire.test.class.path")]
@@ -110,6 +116,7 @@ def test_the_page_runs(users_report, database, client, znoded_server):
     assert client.get("/report")[0] == b"final"
 
 
+@pytest.mark.tier("ci", only=["newest-*"])
 @BOTH
 def test_a_paused_java_holder_cannot_overwrite_python(holder, python, client, znoded_server):
     holder.do("connect", znoded_server.hosts, SHORT_MS)
@@ -186,6 +193,7 @@ def test_old_snapshots_are_refused_with_any_table(holder, python, columns, snaps
     refuse_old_snapshots(holder, python)
 
 
+@pytest.mark.tier("ci", only=["newest-*"])
 @only("mariadb")
 @pytest.mark.parametrize("columns", OWN_COLUMNS)
 def test_both_guards_write_the_same_rows(holder, python, columns):

@@ -10,6 +10,9 @@ from tests.systems.interop.java_examples.module import run_tests_on_znoded
 from znoded.jute.ops import Op
 from znoded.recipes import FencedElection, FencedLock, FencedReadLock
 
+pytestmark = pytest.mark.tier("interop")
+
+
 #: ZooKeeper's client 3.6.0 often resumes a session that Curator gave up, also on a ZooKeeper server.
 CURATOR_CAN_GIVE_UP = pytest.mark.parametrize("variant", ["newest"], indirect=True)
 

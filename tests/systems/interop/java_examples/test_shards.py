@@ -19,6 +19,9 @@ from tests.systems.interop.java_programs import MODULE_SOURCES, compile_files, c
 from znoded.recipes import FencedElection
 from znoded.testing import Cluster
 
+pytestmark = pytest.mark.tier("interop")
+
+
 EXAMPLES = ROOT / "examples/shards"
 SHARDS = range(64)
 #: Makes each task a read-modify-write that spans its lease, as if it kept its counter in memory: a connection reads the

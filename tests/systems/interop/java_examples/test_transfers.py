@@ -8,6 +8,8 @@ from tests.fencing.databases import MYSQLD
 from tests.fencing.transfers import THREADS, assert_every_committed_transfer_arrives, every_setup
 from tests.systems.interop.java_examples.holder import Holder, jdbc_url
 
+pytestmark = pytest.mark.tier("interop")
+
 
 class Program:
     def __init__(self, holder, database):

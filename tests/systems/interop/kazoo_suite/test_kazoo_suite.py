@@ -16,6 +16,9 @@ from tests.systems.interop.conftest import Parts
 from tests.systems.interop.kazoo_suite.cluster import PROXIES_VARIABLE, TLS_VARIABLE
 from tests.systems.interop.kazoo_suite.plugin import SIZE_VARIABLE, left_out
 
+pytestmark = pytest.mark.tier("interop", first=True)
+
+
 KAZOO_VERSION = "2.11.0"
 TESTS_IN_THE_WHEEL = 493
 #: What the plugin leaves of them for one member over TLS.
@@ -26,6 +29,7 @@ RUN_TIMEOUT_S = 1_200
 NOT_PASSED = ("failure", "error", "skipped")
 
 
+@pytest.mark.tier("ci", only=["1"])
 @pytest.mark.parametrize(
     ("size", "tls", "proxies"),
     [(1, False, False), (3, False, False), (1, True, False), (3, False, True)],

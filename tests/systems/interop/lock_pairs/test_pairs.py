@@ -23,6 +23,9 @@ from tests.systems.interop.java_programs import MODULE_SOURCES, compile_files, c
 from tests.systems.interop.programs import Conversation
 from znoded.recipes import FencedLock
 
+pytestmark = pytest.mark.tier("interop")
+
+
 HERE = Path(__file__).parent
 OURS = ["recipe", "http", "command", "java"]
 OTHERS = ["kazoo-Lock", "kazoo-WriteLock", "kazoo-ReadLock", "curator-mutex", "curator-write", "curator-read", "go"]

@@ -18,6 +18,9 @@ from tests.systems.interop.migration.ensemble import SETTINGS, Ensemble
 from znoded.command import main
 from znoded.testing.certificates import make_certificates
 
+pytestmark = pytest.mark.tier("interop")
+
+
 #: No client here sends pings.
 LONG_MS = 3_000_000
 

@@ -5,7 +5,11 @@ With `pytest -s` it prints the commands' output, and how long writes paused. `va
 
 from __future__ import annotations
 
+import pytest
+
 from tests.systems.interop.migration.machines import Setup, running_site, there_and_back
+
+pytestmark = pytest.mark.tier("ci", first=True)
 
 
 def test_writes_sessions_and_locks_survive_the_one_command_and_its_undo(parts, tmp_path):

@@ -26,6 +26,9 @@ from tests.systems.interop.migration.ensemble import DEADLINE_S, SMALL_JVM, Ense
 from tests.systems.interop.migration.workload import Workload
 from tests.systems.interop.programs import Conversation
 
+pytestmark = pytest.mark.tier("interop")
+
+
 COMMAND = "import sys; from znoded.command import main; sys.exit(main())"
 
 

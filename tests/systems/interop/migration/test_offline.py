@@ -5,6 +5,7 @@ from __future__ import annotations
 import shutil
 import sys
 
+import pytest
 from kazoo.protocol.states import KazooState
 
 from tests.migrate import zookeeper_files as files
@@ -14,6 +15,9 @@ from tests.support.waiting import wait_until
 from tests.systems.interop.migration.ensemble import Ensemble
 from tests.systems.interop.migration.workload import connect, disconnect
 from znoded.command import main
+
+pytestmark = pytest.mark.tier("interop")
+
 
 FLAGS = [
     "-Dzookeeper.extendedTypesEnabled=true",

@@ -10,6 +10,9 @@ from tests.systems.interop.migration.ensemble import SETTINGS, Ensemble
 from znoded.command import main
 from znoded.testing.certificates import make_certificates
 
+pytestmark = pytest.mark.tier("interop")
+
+
 LOGIN = "-Dzookeeper.enforce.auth.enabled=true -Dzookeeper.enforce.auth.schemes=digest"
 STRICT = f"{LOGIN} -Djute.maxbuffer=50000 -Dzookeeper.ssl.clientAuth=none"
 LAX = "-Djute.maxbuffer=2000000 -Dzookeeper.4lw.commands.whitelist=cons"

@@ -7,12 +7,17 @@ import re
 import signal
 import ssl
 
+import pytest
+
 from tests.support.waiting import wait_until
 from tests.systems.interop.migration.ensemble import SETTINGS
 from tests.systems.interop.migration.machines import RUN_TIMEOUT_S, Setup, running_site, there_and_back
 from znoded.migrate.in_place.old_process import find_jvm
 from znoded.migrate.in_place.processes import arguments_of, member_pid
 from znoded.testing.certificates import make_certificates
+
+pytestmark = pytest.mark.tier("migration")
+
 
 LOGIN = "org.apache.zookeeper.server.auth.DigestLoginModule required"
 JAAS = f"""

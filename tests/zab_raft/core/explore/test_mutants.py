@@ -52,6 +52,7 @@ def test_the_excused_mutants_exist():
     assert OF_THE_CORE.keys() > EXCUSED
 
 
+@pytest.mark.tier("mutants")
 @pytest.mark.parametrize("name", sorted(OF_THE_CORE.keys() - EXCUSED))
 def test_a_search_finds_a_counterexample(name):
     with planted(*OF_THE_CORE[name]):

@@ -60,6 +60,7 @@ def test_snapshot_that_did_not_arrive_is_sent_again(quick_path: Path) -> None:
     cell.check()
 
 
+@pytest.mark.tier("units")
 @pytest.mark.parametrize(("stream_s", "rounds"), [(0.5, 40), (5.0, 60)])
 def test_member_gets_on_from_a_snapshot_although_much_is_written_while_it_is_on_its_way(
     quick_path: Path, stream_s: float, rounds: int
@@ -80,6 +81,7 @@ def test_member_gets_on_from_a_snapshot_although_much_is_written_while_it_is_on_
     assert stored.last_index - stored.first_index < 100, "what was kept for member 3 is not forgotten"
 
 
+@pytest.mark.tier("ci")
 @pytest.mark.parametrize("limit", ["size", "free space"])
 def test_log_does_not_keep_all_for_a_member_whose_snapshot_does_not_get_on(
     quick_path: Path, monkeypatch: pytest.MonkeyPatch, limit: str

@@ -20,6 +20,7 @@ def lose_packets(member, *raft_ids):
     member._peers.has_any_loss = lambda: bool(raft_ids)
 
 
+@pytest.mark.tier("units")
 def test_disks_that_are_all_slow_are_no_fault_and_an_idle_cluster_forgets_them(cell):
     for is_first in (True, False):
         for each in cell.running:
@@ -68,6 +69,7 @@ def test_reports_become_rare_again_beside_a_dead_member(cell):
     assert reports_in(cell, 3) == 3
 
 
+@pytest.mark.tier("ci")
 def test_a_verdict_fades_without_any_write(cell):
     cell[2].log_thread.held = True
     cell.write(1)
@@ -98,6 +100,7 @@ def test_with_packet_loss_everywhere_the_leader_stays(cell):
     assert cell[1].replica.leads
 
 
+@pytest.mark.tier("units")
 def test_loss_that_follows_the_leadership_moves_it_ever_more_rarely(cell):
     for each in cell.running:
         each._peers.lossy = lambda each=each: {1, 2, 3} if each.replica.leads else set()

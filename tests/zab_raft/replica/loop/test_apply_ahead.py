@@ -19,6 +19,7 @@ def checkpointer_of(member):
     return member.replica._running.checkpointer
 
 
+@pytest.mark.tier("units")
 @pytest.mark.parametrize("number", [1, 2])
 @pytest.mark.parametrize("records", range(4))
 @pytest.mark.parametrize("checkpoint_after", range(4))

@@ -238,6 +238,7 @@ def test_a_full_disk_takes_a_limited_amount_that_proxies_have_accepted(
     assert replica.propose_accepted([b"2 2 "])
 
 
+@pytest.mark.tier("ci")
 def test_leader_whose_disk_hangs_hands_over(quick_path: Path) -> None:
     """The others commit without it, but who asks it gets no answer, and it keeps in memory all that is written."""
     cell = Cell(quick_path).start()
@@ -475,6 +476,7 @@ def test_member_that_waits_for_its_cell_has_nothing_to_back_up(
         cell.result_of(cell[1].replica.backup(str(quick_path / "backup")))
 
 
+@pytest.mark.tier("ci")
 @pytest.mark.parametrize("count", range(4, 14))
 def test_deposed_leader_whose_end_crossed_a_segment_starts_again(quick_path: Path, count: int) -> None:
     cell = Cell(quick_path, segment_bytes=4096, log_tail_bytes=512).start()

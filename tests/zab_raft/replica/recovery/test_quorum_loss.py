@@ -225,6 +225,7 @@ def before(quick_path: Path, monkeypatch: pytest.MonkeyPatch) -> tuple[Cell, lis
     return cell, effects
 
 
+@pytest.mark.tier("units")
 def test_crash_at_any_operation_leaves_the_old_cell_or_can_be_finished(
     before: tuple[Cell, list[bytes]], monkeypatch: pytest.MonkeyPatch
 ) -> None:

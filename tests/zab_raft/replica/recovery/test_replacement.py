@@ -57,6 +57,7 @@ LOSSES = {
 }
 
 
+@pytest.mark.tier("units")
 @pytest.mark.parametrize("loss", LOSSES)
 def test_each_member_in_turn_comes_back_under_a_new_id(cell, loss):
     for number in (3, 1, 2):
@@ -169,6 +170,7 @@ def test_a_second_process_with_the_same_number_evicts_nobody(cell, monkeypatch, 
     assert raft_id(cell, 3) == 3
 
 
+@pytest.mark.tier("units")
 def test_members_are_replaced_one_at_a_time_but_one_that_is_stuck_holds_nobody_up_for_ever(quick_path):
     cell = healing(quick_path, members=5).start()
     cell.written = cell.write(1)
@@ -242,6 +244,7 @@ def test_a_volume_that_is_mounted_under_a_running_member_is_noticed(cell, folder
     assert directory.has_other_files()
 
 
+@pytest.mark.tier("ci")
 @pytest.mark.parametrize("syncs", range(7))
 def test_a_crash_while_the_files_are_moved_loses_none(cell, monkeypatch, syncs):
     member, left, sync_directory = cell[3], iter(range(syncs)), Files.sync_directory

@@ -59,6 +59,7 @@ def all_have(cell, written):
     cell.check()
 
 
+@pytest.mark.tier("ci")
 @pytest.mark.parametrize("down_s", [0, 3])
 @pytest.mark.parametrize(("size", "leader"), [(2, 2), (3, 1), (3, 3), (5, 5)])
 def test_one_survivor_brings_all_others_up_to_date(quick_path, size, leader, down_s):
@@ -168,6 +169,7 @@ def test_a_refusal_prolongs_the_wait_and_only_a_removal_for_as_long_as_it_lasts(
     cell.run_until(lambda: has_leader(cell), 2 * LISTEN_S)
 
 
+@pytest.mark.tier("ci")
 @pytest.mark.parametrize(
     ("cause", "answers_at_its_address", "stops"),
     [(Cause.HELD, False, True), (Cause.HELD, True, False), (Cause.HELD_ELSEWHERE, True, True)],
@@ -204,6 +206,7 @@ def forked(path, elections=0, writes_since=3):
     return cell, lost
 
 
+@pytest.mark.tier("units")
 @pytest.mark.parametrize("writes_since", [0, 5, 20])
 @pytest.mark.parametrize("elections", [0, 1, 3])
 def test_a_survivor_that_was_out_of_reach_keeps_its_data_until_it_is_emptied(

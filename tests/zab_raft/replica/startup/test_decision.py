@@ -5,6 +5,8 @@ from __future__ import annotations
 from pathlib import Path
 from typing import Any, get_type_hints
 
+import pytest
+
 from znoded.zab_raft.replica.startup.decision import Action, Answers, Damage, Facts, Kind, Pending, Phase, decide
 
 DAMAGED = set(Damage) - {Damage.NONE}
@@ -73,6 +75,7 @@ TABLE = [
 ]
 
 
+@pytest.mark.tier("units")
 def test_every_combination_leads_to_the_action_of_its_row() -> None:
     fields = [(name, (False, True) if each is bool else list(each)) for name, each in get_type_hints(Facts).items()]
 

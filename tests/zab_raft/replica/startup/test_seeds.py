@@ -34,6 +34,7 @@ def check_forms(cell: Cell, written: list[bytes]) -> None:
     assert all(member.replica.directory.meta.seed is None for member in cell.running)
 
 
+@pytest.mark.tier("ci")
 @pytest.mark.parametrize(("holders", "size"), [((1,), 1), ((1,), 3), ((3,), 3), ((1, 2, 3), 3), ((2, 4), 5)])
 def test_a_backup_becomes_a_cell_of_any_size(
     backups: Backups, quick_path: Path, holders: tuple[int, ...], size: int
@@ -134,6 +135,7 @@ class PowerCut(Exception):
     """Ends a member between two durable steps."""
 
 
+@pytest.mark.tier("units")
 @pytest.mark.parametrize("holders", [(3,), (1, 3)])
 def test_a_standalone_member_grows_wherever_the_power_is_cut(
     quick_path: Path, monkeypatch: pytest.MonkeyPatch, holders: tuple[int, ...]
