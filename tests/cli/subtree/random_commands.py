@@ -38,7 +38,7 @@ CONTAINER, TTL_MS = 0, 10**8
 WRITES = {Op.CREATE, Op.CREATE2, Op.CREATE_CONTAINER, Op.CREATE_TTL, Op.DELETE, Op.SET_DATA, Op.SET_ACL, Op.MULTI}
 #: The other writer acts before so many of a command's writes.
 INTERLEAVED_WRITES = 3
-#: A seed that kills the mutants for which tests/methods/mutants/killers.toml names the quick test.
+#: The seed of the quick test. It reaches an undo after another writer has changed a value.
 QUICK_SEED = 13
 HEADER_BYTES = 8
 #: More than any operation adds to a multi, besides its path, value and ACL.

@@ -42,6 +42,11 @@ WAYS_IN_TESTS = [
     "tests/config/test_proxy_settings.py",
     "tests/admin/listener/test_gate.py",
 ]
+#: The login of a profile reaches another cluster.
+PROFILES = [
+    Mutant("password-goes-to-another-cluster", "connection/choice.py", "if lends_login and not", "if False and not"),
+    Mutant("login-follows-any-new-cluster", "connection/zk_client.py", "shown and not any(shown)", "False"),
+]
 REMOVED_CAS = [
     Mutant("removed-ca-keeps-its-connections", "shared_lists.py", "connection.check_ca_soon(changed)", "pass"),
     Mutant("slow-handshake-outlives-its-ca", "transport.py", "if self._close_if_untrusted():", "if False:"),

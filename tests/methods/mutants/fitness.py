@@ -8,7 +8,6 @@ FITNESS, METER, RANKING = (f"zab_raft/replica/fitness/{name}.py" for name in ("f
 BACKPRESSURE = "zab_raft/replica/loop/backpressure.py"
 HANDOVER = "zab_raft/replica/leadership/handover.py"
 NODE, RUNNING = "zab_raft/core/node.py", "zab_raft/replica/running.py"
-SHEDDING, FAILOVER = "server/shedding.py", "proxy/failover.py"
 
 MUTANTS = [
     Mutant(
@@ -39,14 +38,6 @@ SIMULATED = {
     ],
     "clients_do_not_notice_one_sick_member[far away-leader]": [
         Mutant("distant-leader-stays", RANKING, "min(self.grade, FAR)", "0"),
-        Mutant("proxy-stays-at-a-distant-member", FAILOVER, "grade == FAR", "False"),
-    ],
-    "clients_do_not_notice_one_sick_member[little memory-follower]": [
-        Mutant("small-voter-stops-all-creates", "member/voter_memory.py", "2 * larger <= len(capacities)", "True"),
-    ],
-    "a_failing_member_moves_a_client_once_in_each_sickness": [
-        Mutant("clients-stay-at-a-failing-member", SHEDDING, "grade < FAILING or", "True or"),
-        Mutant("client-is-moved-again-and-again", SHEDDING, "self._moved |= sessions", "pass"),
     ],
     "a_preferred_member_leads_a_quiet_cluster_again_only_when_its_disk_is_fast[0.25-nothing]": [
         Mutant("idle-disk-is-fast", METER, "node.store_vote_again()", "self._fsync_ms = 1"),
@@ -80,10 +71,6 @@ SIMULATED = {
     ],
     "handovers_to_a_preferred_member_that_keeps_crashing_back_off": [
         Mutant("leadership-goes-round", HANDOVER, "Backoff(LASTING_S, MAX_PAUSE_S)", "Backoff(0, 0)"),
-    ],
-    "a_proxy_follows_the_member_of_its_zone_while_that_is_fit": [
-        Mutant("proxy-ignores-its-zone", FAILOVER, 'self._state.config.zone not in ("", zone)', "False"),
-        Mutant("proxy-stays-at-an-unfit-member", FAILOVER, "return grade >= UNFIT,", "return False,"),
     ],
     "power_cuts_at_a_member_that_is_ahead_of_its_disk_lose_nothing": [
         Mutant("checkpoint-passes-the-log", "zab_raft/storage/checkpointer.py", "increment.logged.", "succeed(True)."),

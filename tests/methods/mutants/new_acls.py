@@ -15,10 +15,14 @@ MUTANTS = [
     Mutant("dump-forgets-its-roles", "cli/subtree/new_acls.py", "if record := dump.roles:", "if record := None:"),
     Mutant("api-key-inherits-nothing", "tree/create.py", "if use and parent_acl is not None:", "if False:"),
     Mutant("plan-shows-a-protected-value", "cli/subtree/plan_text.py", "if is_terminal() else protected", ""),
+    Mutant("undo-exposes-an-old-value", "cli/subtree/undo_plan.py", "has_no_other_readers(now.acl, old.acl)", "True"),
+    Mutant("load-writes-before-it-protects", "cli/znodes/load.py", "*closing, *writes", "*writes, *closing"),
 ]
 TESTS = [
     "tests/tree/test_inheritance.py",
     "tests/cli/subtree/test_new_acls.py",
     "tests/cli/subtree/test_roles_of_copies.py",
     "tests/cli/subtree/test_protected_values.py",
+    "tests/cli/subtree/test_undo.py",
+    "tests/cli/znodes/test_load.py",
 ]

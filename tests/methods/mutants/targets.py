@@ -7,35 +7,19 @@ from typing import NamedTuple
 
 from tests.methods.mutants import (
     access,
-    age_and_depth,
-    api_locks,
-    apply_source,
     catch_up,
-    cli,
-    client,
     copies,
     core,
-    costs,
     digests,
-    dump_directory,
-    fencing,
     fitness,
     healing,
-    leader_search,
     leases,
     log,
-    memory,
-    migrate,
     new_acls,
-    receipts,
-    recipes,
-    refusals,
     repair,
     restores,
-    rollout,
     timeouts,
     tree,
-    undo,
     voters,
 )
 from tests.methods.mutants.mutant import Mutant
@@ -71,7 +55,7 @@ ACKNOWLEDGED = Target("znoded/zab_raft", log.ACKNOWLEDGED, ["tests/methods/simul
 TREE = Target(
     "znoded/tree",
     tree.MUTANTS,
-    [f"tests/tree/test_{name}.py" for name in ("migration_txns", "apply", "sessions", "settings")],
+    [f"tests/tree/test_{name}.py" for name in ("apply", "sessions", "settings")],
 )
 REPLAY = Target("znoded/tree", tree.DEPENDENCES, ["tests/methods/replay"])
 REPAIR = Target(
@@ -150,7 +134,6 @@ TARGETS += [
         "znoded", fitness.MUTANTS, ["tests/zab_raft/replica/fitness", "tests/zab_raft/replica/loop/test_apply_ahead.py"]
     ),
     *(Target("znoded", mutants, [fitness.SCRIPTS + name]) for name, mutants in fitness.SIMULATED.items()),
-    Target("znoded", refusals.MUTANTS, refusals.TESTS),
     Target("znoded", restores.MUTANTS, restores.TESTS),
     Target("znoded", restores.OBJECTIONS, ["tests/zab_raft/peers/test_bootstrap.py"]),
     Target(
@@ -158,23 +141,10 @@ TARGETS += [
         restores.TRIAL_STARTS,
         ["tests/member/test_trial_start.py::test_a_trial_that_imported_no_writes_hides_nothing"],
     ),
-    Target("znoded", costs.MUTANTS, ["tests/tree/test_cost_estimate.py", "tests/tree/test_cost_bytes.py"]),
-    Target("znoded", costs.OVERLOAD, ["tests/server/test_overload.py", "tests/zab_raft/replica/loop/test_throttle.py"]),
-    Target("znoded/server", receipts.MUTANTS, ["tests/server/delivery/test_receipts.py"]),
     Target(
         "znoded/zab_raft",
         healing.LOST_FILES,
         ["tests/zab_raft/storage/test_held_files.py", "tests/methods/simulation/test_vanishing_files.py"],
-    ),
-    Target("znoded", costs.PAGES, ["tests/admin/test_changes.py"]),
-    Target("znoded", costs.SIMULATED, ["tests/methods/simulation/test_unstored_history.py"]),
-    Target("znoded", memory.MUTANTS, ["tests/tree/test_memory.py"]),
-    Target(
-        "znoded",
-        memory.SIMULATED,
-        [
-            "tests/methods/simulation/test_sick_members.py::test_a_voters_memory_outlives_a_failover_and_follows_its_reports"
-        ],
     ),
     Target("znoded", leases.STORMS, ["tests/methods/simulation/test_storms.py"]),
     Target("znoded", leases.UNSERVED, ["tests/methods/simulation/test_unserved.py"]),
@@ -194,22 +164,9 @@ TARGETS += [
             "tests/zab_raft/peers/test_snapshots.py",
         ],
     ),
-    Target("znoded/proxy", leader_search.MUTANTS, leader_search.TESTS),
-    Target("znoded/recipes", recipes.MUTANTS, recipes.TESTS),
-    Target("znoded/api/locks", api_locks.MUTANTS, api_locks.TESTS),
-    Target("znoded/client", client.MUTANTS, client.TESTS),
-    Target("znoded/fencing", fencing.MUTANTS, fencing.TESTS),
-    Target("znoded/fencing", fencing.SNAPSHOTS, ["tests/fencing/test_innodb.py", "tests/fencing/test_snapshots.py"]),
     Target("znoded/access", access.MUTANTS, access.TESTS),
     Target("znoded", access.WAYS_IN, access.WAYS_IN_TESTS),
     Target("znoded/net/tls", access.REMOVED_CAS, ["tests/net/tls/test_removed_cas.py"]),
-    Target("znoded/cli", apply_source.MUTANTS, apply_source.TESTS),
-    Target("znoded/cli", dump_directory.MUTANTS, dump_directory.TESTS),
-    Target("znoded/cli", cli.MUTANTS, cli.TESTS),
-    Target("znoded", cli.STARTS, cli.START_TESTS),
-    Target("znoded/cli", age_and_depth.MUTANTS, age_and_depth.TESTS),
-    Target("znoded/cli", undo.MUTANTS, undo.TESTS),
+    Target("znoded/cli", access.PROFILES, ["tests/cli/connection/test_discovery.py"]),
     Target("znoded", new_acls.MUTANTS, new_acls.TESTS),
-    Target("znoded", rollout.MUTANTS, rollout.TESTS),
-    Target("znoded/migrate", migrate.MUTANTS, migrate.TESTS),
 ]

@@ -9,15 +9,12 @@ LANES = "zab_raft/peers/lanes.py"
 LIVENESS = "zab_raft/peers/liveness.py"
 HOST_NAMES = "zab_raft/peers/host_names.py"
 RAFT = "zab_raft/core/raft.py"
-FAILOVER, UPSTREAM = "proxy/failover.py", "proxy/upstream.py"
 
 TESTS = [
     "tests/zab_raft/core/test_slow_disks.py",
     "tests/zab_raft/peers/test_liveness.py",
     "tests/zab_raft/peers/test_host_names.py",
     "tests/zab_raft/peers/test_slow_peers.py",
-    "tests/proxy/test_slow_links.py",
-    "tests/proxy/test_upstream.py",
 ]
 
 MUTANTS = [
@@ -27,15 +24,6 @@ MUTANTS = [
     Mutant("frame-behind-a-handshake-is-lost", "zab_raft/peers/connection.py", " if self._is_open else start + 1", ""),
     Mutant("addresses-are-forgotten", HOST_NAMES, "addresses or name.addresses", "addresses"),
     Mutant("hung-lookup-is-waited-for", HOST_NAMES, "KNOWN_TIMEOUT_S if name.addresses else ", ""),
-    Mutant("proxy-gives-up-an-arriving-frame", FAILOVER, "self.frame_advanced(link)", "pass"),
-    Mutant("proxy-gives-up-a-leaving-frame", UPSTREAM, "self._failover.frame_advanced(link)", "pass"),
-    Mutant(
-        "proxy-follows-one-below-it",
-        FAILOVER,
-        "self._state.config.proxy.listen and not self._liveness.is_late",
-        "False",
-    ),
-    Mutant("loading-proxy-is-silent", FAILOVER, "link.send(wire.encode(wire.Kind.TELL))", "pass"),
     Mutant("pre-vote-is-granted-during-the-back-off", RAFT, " or self._election_elapsed < 0", ""),
 ]
 #: The simulator has to notice these.

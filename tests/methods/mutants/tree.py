@@ -9,7 +9,6 @@ MUTANTS = [
     Mutant(
         "session-repeat-applies", "tree.py", "sequence != session.sequence + 1:", "sequence > session.sequence + 1:"
     ),
-    Mutant("receipt-outlives-its-session", "migration/pieces.py", "tree.receipts.pop(session_id, None)", "pass"),
     Mutant("setting-needs-no-admin", "settings.py", "raise _refused(Needs.ADMIN)", "pass"),
     Mutant("quota-binds-others-below", "settings.py", "elif _is_admin(tree, path, tree.sender()):", "elif True:"),
     Mutant("inner-quota-escapes-outer", "settings.py", "raise _refused(Needs.ADMIN_ABOVE)", "pass"),

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from tests.methods.mutants.mutant import Mutant
-from tests.methods.mutants.planted.table import by_name, reused
+from tests.methods.mutants.planted.table import by_name
 
 TENURE = "common/tenure.py"
 OPEN_LOCK = Mutant("lock-lets-everybody-in", "recipes/names.py", "None if blocker is None else blocker.name", "None")
@@ -62,8 +62,13 @@ RECIPES = by_name(
 )
 #: For the simulation of the native client.
 CLIENT = by_name(
-    reused("timeout counts from the reply", "session-timeout-counts-from-the-response"),
-    reused("deleted key stays held", "deleted-lock-key-stays-held"),
+    Mutant(
+        "timeout counts from the reply",
+        "client/sessions.py",
+        "confirm(sent_s, io.now_s())",
+        "confirm(io.now_s(), io.now_s())",
+    ),
+    Mutant("deleted key stays held", "client/held_keys.py", "if key in missing:", "if False:"),
     Mutant("jeopardy is not reported", "client/held_keys.py", "self.unconfirmed = set(self._reports)", "return"),
     Mutant(
         "jeopardy is not waited for",
@@ -77,7 +82,7 @@ CLIENT = by_name(
         "if self.session.origin.is_inherited:\n            raise LockLost(",
         "return\n        if False:\n            raise LockLost(",
     ),
-    reused("guard ignores the token", "guarded-txn-ignores-the-token"),
+    Mutant("guard ignores the token", "client/locks.py", '.when_create_revision(self.key, "=", self.token)', ""),
     Mutant(
         "lock-delay is skipped",
         "client/lock_delays.py",
@@ -107,21 +112,26 @@ CLIENT = by_name(
 )
 #: For the leader loops and shard workers in those two simulations.
 RECIPE_LOOPS = by_name(
-    reused("early release", "lease-is-released-before-its-task-ends"),
-    reused("no stop at a loss", "thread-is-not-told-of-a-loss"),
+    Mutant(
+        "early release",
+        "recipes/candidate.py",
+        "if stop := self._stop_task:\n",
+        "if stop := self._stop_task:\n            self.lease and self.lease.release()\n",
+    ),
+    Mutant("no stop at a loss", "recipes/candidate.py", "lease._at_end(lambda: self._tell(stop))", "pass"),
     Mutant("no second term", "recipes/candidate.py", "self._stopping.wait(PAUSE_S)", "self._stopping.wait()"),
     Mutant("needless stop", "recipes/shards.py", "kept = set(share)", "kept = set(share[1:])"),
     Mutant("no handover", "recipes/shards.py", "kept = set(share)", "kept = set(self._owned)"),
 )
 CLIENT_LOOPS = by_name(
-    reused("early release", "lock-is-released-before-its-task-ends"),
+    Mutant("early release", "client/candidate.py", "not await wait_for(io, done, STOP_S)", "False"),
     Mutant(
         "early close of the session",
         "client/runner.py",
         "self.stopping.set()",
         "self.stopping.set()\n            self._session and self.io.spawn(self._session.close())",
     ),
-    reused("no stop at a loss", "task-is-not-cancelled-at-a-loss"),
+    Mutant("no stop at a loss", "client/candidate.py", "self._io.spawn(_set_at_end(held, interrupt))", "pass"),
     Mutant("no second term", "client/candidate.py", "self._interrupt, PAUSE_S)", "self._interrupt, 1e6)"),
     Mutant("needless stop", "client/shards.py", "kept = set(share)", "kept = set(share[1:])"),
     Mutant("no handover", "client/shards.py", "kept = set(share)", "kept = set(share and self._owned)"),
