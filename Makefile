@@ -51,7 +51,8 @@ AT_OLDEST := tests/member/backup tests/daemon/test_service.py tests/test_private
 	tests/zab_raft/storage/test_lmdb_engines.py
 # The libraries and the client commands.
 SERVER_ONLY := migrate/console.py backup/recover.py backup/replacement.py backup/restore.py
-ON_WINDOWS := $(addprefix znoded/,client fencing profiles recipes testing jute command.py common/forks.py common/platforms.py) \
+ON_WINDOWS := $(addprefix znoded/,client fencing profiles recipes testing jute command.py command_dispatch.py command_table.py \
+	common/forks.py common/platforms.py) \
 	$(filter-out $(addprefix znoded/cli/,$(SERVER_ONLY)),$(wildcard znoded/cli/*.py znoded/cli/*/*.py)) \
 	znoded/deploy/init znoded/deploy/rollout
 
@@ -143,8 +144,8 @@ kubernetes: $(VENV)/installed-test helm control-plane ## test the Helm chart und
 	$(BIN)/python -m tests.systems.kubernetes $(ARGS)
 
 containers: $(VENV)/installed-test ## test the image, the compose file's commands and the systemd unit; needs root; see docs/operate/systemd.md
-	$(BIN)/python -m tests.deploy.container.base
-	unshare --net --pid --mount-proc --fork --kill-child $(BIN)/python -m pytest tests/deploy/container/check_*.py
+	$(BIN)/python -m tests.container.base
+	unshare --net --pid --mount-proc --fork --kill-child $(BIN)/python -m pytest tests/container/check_*.py
 
 rollout: $(VENV)/installed-test ## set up and change a cluster as the manual says, with Ansible and sshd; needs root; see CONTRIBUTING.md
 	$(INSTALL) 'ansible-core>=2.14' ansible-lint

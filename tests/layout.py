@@ -24,8 +24,11 @@ LAYERS = [
     {"daemon"},
     {"service", "proxy_service"},
     {"cli"},
+    {"deploy"},
+    {"command_table"},
+    {"command_dispatch"},
     {"command"},
-    {"__main__", "deploy"},
+    {"__main__", "container"},
 ]
 #: The public libraries, which import nothing of the server.
 LIBRARIES = {"client", "recipes", "fencing", "testing"}

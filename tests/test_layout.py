@@ -28,6 +28,14 @@ TEXT_SUFFIXES = {".py", ".toml", ".cfg", ".md", ".service", ".c", ".h", ".java",
 MAY_IMPORT = {name: set().union(*LAYERS[:depth]) for depth, layer in enumerate(LAYERS) for name in layer}
 MAY_IMPORT |= dict.fromkeys(LIBRARIES, LAYERS[0] | {"profiles"})
 MAY_IMPORT["cli"] |= {"testing", "recipes"}  # for `serve --members` and `lock`
+#: A string that is a module's name, as `import_module` or `python -m` takes it, or a program that imports one.
+NAMED_MODULE = re.compile(r"^(znoded(?:\.\w+)+)(?::\w+)?$|(?:-m|\bfrom|\bimport) (znoded(?:\.\w+)+)")
+#: The strings that name a higher layer, and load nothing into their own process.
+UPWARD_NAMES = [
+    "znoded/proxy/workers/child.py: znoded.daemon.worker_main",  # the program of a worker process
+    "znoded/status/four_letter_words.py: znoded.admin",  # a key of `envi`
+    "znoded/testing/program.py: znoded.command",  # the program of a test server
+]
 
 #: The folders of tests/ that belong to no single package.
 OTHER_TEST_FOLDERS = {"contract", "faults", "methods", "support", "systems"}
@@ -79,12 +87,37 @@ def findings(paths: list[Path], find) -> list[str]:
     return [f"{path.relative_to(ROOT)}: {finding}" for path in paths for finding in find(path)]
 
 
-def test_a_package_imports_only_the_packages_below_it() -> None:
-    def upward_imports(path):
-        allowed = MAY_IMPORT[package_of(path)] | {package_of(path), "__version__"}
-        return [name for name in imports_of(path) if name.startswith("znoded.") and name.split(".")[1] not in allowed]
+def modules_named_in(nodes: list[ast.AST]) -> set[str]:
+    """Our modules and packages that strings name, other than docstrings."""
+    docstrings = {node.value for node in nodes if isinstance(node, ast.Expr)}
+    texts = (node.value for node in nodes if isinstance(node, ast.Constant) and node not in docstrings)
+    names = {found[1] or found[2] for text in texts if isinstance(text, str) for found in NAMED_MODULE.finditer(text)}
+    stems = {name: ROOT.joinpath(*name.split(".")) for name in names}
+    return {name for name, stem in stems.items() if stem.is_dir() or stem.with_suffix(".py").is_file()}
 
-    assert not findings([path for path in SOURCES if package_of(path) != "__init__"], upward_imports)
+
+def upward_findings(names_in) -> list[str]:
+    """Those of `names_in(path)` that the package of each source file may not import."""
+
+    def upward_names(path):
+        allowed = MAY_IMPORT[package_of(path)] | {package_of(path), "__version__"}
+        return [name for name in names_in(path) if name.startswith("znoded.") and name.split(".")[1] not in allowed]
+
+    return findings([path for path in SOURCES if package_of(path) != "__init__"], upward_names)
+
+
+def test_a_package_imports_only_the_packages_below_it() -> None:
+    assert not upward_findings(imports_of)
+
+
+def test_a_package_loads_no_higher_one_by_a_string() -> None:
+    def named_in(source):
+        return modules_named_in(list(ast.walk(ast.parse(source))))
+
+    for text in "znoded.tree.tree", "znoded.tree.tree:Tree", "python -m znoded.tree.tree", "import znoded.tree.tree":
+        assert named_in(f"load({text!r})") == {"znoded.tree.tree"}
+    assert not named_in("'znoded.tree'; open('znoded.toml')")
+    assert upward_findings(lambda path: sorted(modules_named_in(nodes_of(path)))) == UPWARD_NAMES
 
 
 def test_a_library_imports_no_helper_of_the_server() -> None:

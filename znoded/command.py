@@ -1,4 +1,4 @@
-"""The entry point of the `znoded` command: prepares the process for the imports, and calls `cli/dispatch.py`."""
+"""The entry point of the `znoded` command: prepares the process for the imports, and calls `command_dispatch.py`."""
 
 from __future__ import annotations
 
@@ -22,6 +22,6 @@ def main(arguments: list[str] | None = None) -> int:
             gc.set_threshold(GC_THRESHOLD)
             importing.callback(gc.enable)
             importing.callback(gc.freeze)
-        from znoded.cli.dispatch import dispatch
+        from znoded.command_dispatch import dispatch
 
         return dispatch(arguments, importing.close)

@@ -8,8 +8,8 @@ from pkgutil import resolve_name
 import pytest
 
 from tests.support.server_process import ROOT
-from znoded.cli.command_table import COMMANDS_BY_TASK, SUBCOMMANDS
 from znoded.command import main
+from znoded.command_table import COMMANDS_BY_TASK, SUBCOMMANDS
 
 PROGRAM = """
 import atexit, sys

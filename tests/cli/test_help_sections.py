@@ -5,9 +5,9 @@ from pkgutil import resolve_name
 
 import pytest
 
-from znoded.cli.command_table import SUBCOMMANDS
 from znoded.cli.connection.options import FLAGS
 from znoded.command import main
+from znoded.command_table import SUBCOMMANDS
 
 
 def with_subcommands(words, command):

@@ -73,7 +73,7 @@ def test_a_common_command_imports_few_modules_and_no_slow_one(hosts, line, varia
     modules = set(re.findall(r"\| +([\w.]+)$", log, re.MULTILINE))
     modules -= set(re.findall(r"\| +([\w.]+)$", python("-X", "importtime", "-c", "").stderr, re.MULTILINE))
     ours = sorted(name for name in modules if name.startswith("znoded"))
-    assert "znoded.cli.dispatch" in ours
+    assert "znoded.command_dispatch" in ours
     assert ("kazoo.client" in modules) == (max_modules > 15)
     assert len(ours) <= max_modules, ours
     slow = set(filter(SLOW.match, modules))

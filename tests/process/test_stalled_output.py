@@ -17,7 +17,7 @@ from kazoo.client import KazooClient
 from tests.process.twistd import ENVIRONMENT, FOREGROUND, TIMEOUT_S, client, command, loopback
 from tests.support.server_process import free_port
 from tests.support.waiting import wait_until
-from znoded.cli.dispatch import INTERRUPTED
+from znoded.command_dispatch import INTERRUPTED
 
 pytestmark = pytest.mark.tier("servers")
 

@@ -25,9 +25,9 @@ from znoded.testing.control import module_command
 #: None of these installs a reactor or starts a thread.
 PRELOADED = (
     "twisted.scripts.twistd",
-    "znoded.cli.dispatch",
     "znoded.cli.server.serve",
     "znoded.command",
+    "znoded.command_dispatch",
     "znoded.daemon.foreground",
     "znoded.net.reactor.lean",
     "znoded.proxy_service",

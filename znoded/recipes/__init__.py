@@ -62,30 +62,36 @@ __all__ = [
     "kazoo_client",
 ]
 _NAMES = {
-    "common.following": ("ConfigUnavailable",),
-    "common.forks": ("ForkError",),
-    "common.instances": ("Instance",),
-    "common.shard_set": ("ShardsMismatch",),
-    "common.tenure": ("Standing",),
-    "profiles.profile": ("Profile",),
-    "recipes.cached_config": ("CachedConfig",),
-    "recipes.connection": ("kazoo_client",),
-    "recipes.discovery": ("Discovery",),
-    "recipes.election": ("FencedElection", "Leader"),
-    "recipes.errors": ("AcquireCancelled", "AcquireTimeout", "LatchConflict", "LeaseLost", "SessionTimeoutUnknown"),
-    "recipes.guarded": ("GuardedTransaction",),
-    "recipes.leading": ("FencedLeader",),
-    "recipes.lease": ("Lease",),
-    "recipes.lock": ("FencedLock", "FencedReadLock", "FencedWriteLock"),
-    "recipes.registration": ("Registration",),
-    "recipes.shards": ("Shards",),
+    "znoded.common.following": ("ConfigUnavailable",),
+    "znoded.common.forks": ("ForkError",),
+    "znoded.common.instances": ("Instance",),
+    "znoded.common.shard_set": ("ShardsMismatch",),
+    "znoded.common.tenure": ("Standing",),
+    "znoded.profiles.profile": ("Profile",),
+    "znoded.recipes.cached_config": ("CachedConfig",),
+    "znoded.recipes.connection": ("kazoo_client",),
+    "znoded.recipes.discovery": ("Discovery",),
+    "znoded.recipes.election": ("FencedElection", "Leader"),
+    "znoded.recipes.errors": (
+        "AcquireCancelled",
+        "AcquireTimeout",
+        "LatchConflict",
+        "LeaseLost",
+        "SessionTimeoutUnknown",
+    ),
+    "znoded.recipes.guarded": ("GuardedTransaction",),
+    "znoded.recipes.leading": ("FencedLeader",),
+    "znoded.recipes.lease": ("Lease",),
+    "znoded.recipes.lock": ("FencedLock", "FencedReadLock", "FencedWriteLock"),
+    "znoded.recipes.registration": ("Registration",),
+    "znoded.recipes.shards": ("Shards",),
 }
 
 
 def __getattr__(name: str) -> object:
     for module, names in _NAMES.items():
         if name in names:
-            return getattr(import_module(f"znoded.{module}"), name)
+            return getattr(import_module(module), name)
     raise AttributeError(f"module {__name__!r} has no attribute {name!r}")
 
 

@@ -14,7 +14,7 @@ from tests.cli.connection.tap import Tap
 from tests.cli.running import Znoded
 from tests.support.server_process import ServerProcess, free_port
 from tests.support.waiting import wait_until
-from znoded.cli import dispatch
+from znoded import command_dispatch
 from znoded.cli.connection import admin_access, zk_client
 from znoded.cli.connection.options import connection_of
 
@@ -93,7 +93,7 @@ def leaves(group, above=()):
             yield from leaves(each, (*above, name))
 
 
-REMOTE = sorted(set(leaves(dispatch._znoded)) - LOCAL - PLAYBOOK_STEPS)
+REMOTE = sorted(set(leaves(command_dispatch._znoded)) - LOCAL - PLAYBOOK_STEPS)
 
 
 @pytest.fixture(scope="module")

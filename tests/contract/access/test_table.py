@@ -9,7 +9,7 @@ import znoded.client
 import znoded.recipes
 from tests.contract.access.table import CALLS, NOT_CALLED
 from znoded.api.schema import DOCUMENT
-from znoded.cli.command_table import SUBCOMMANDS
+from znoded.command_table import SUBCOMMANDS
 from znoded.daemon.admin_routes import ROUTES
 
 

@@ -36,7 +36,7 @@ from tests.faults.soak.usage import usage_of
 from tests.support.socket_client import RawClient
 from tests.support.waiting import wait_until
 from znoded import command
-from znoded.cli.dispatch import INTERRUPTED
+from znoded.command_dispatch import INTERRUPTED
 
 #: The shortest that can be set.
 RETENTION_S = 1

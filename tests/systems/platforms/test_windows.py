@@ -8,7 +8,7 @@ import pytest
 
 from tests.systems.platforms.systems import WINDOWS
 from tests.testing.programs import run_program
-from znoded.cli.command_table import SERVER_COMMANDS, SUBCOMMANDS
+from znoded.command_table import SERVER_COMMANDS, SUBCOMMANDS
 from znoded.testing import Server
 from znoded.testing.certificates import make_certificates
 from znoded.testing.ports import endpoint, free_port

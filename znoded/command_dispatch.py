@@ -13,10 +13,10 @@ from typing import TYPE_CHECKING
 import click
 
 from znoded import __version__
-from znoded.cli.command_table import COMMANDS_BY_TASK, SERVER_COMMANDS, SUBCOMMANDS, SUMMARIES
 from znoded.cli.help_sections import use_help_sections
 from znoded.cli.signals import no_lost_interrupts
 from znoded.cli.suggestions import with_suggestion
+from znoded.command_table import COMMANDS_BY_TASK, SERVER_COMMANDS, SUBCOMMANDS, SUMMARIES
 from znoded.common.platforms import IS_POSIX, UnsupportedPlatform, require_posix
 from znoded.process.journal import with_priority
 

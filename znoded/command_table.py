@@ -1,4 +1,4 @@
-"""Names the subcommands, and says where each is defined and what it does."""
+"""Names the subcommands of `cli` and `deploy`, and says where each is defined and what it does."""
 
 #: The subcommands, in `--help` order. Each is imported only when it runs, which keeps startup fast.
 COMMANDS_BY_TASK = {
