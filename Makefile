@@ -51,8 +51,8 @@ AT_OLDEST := tests/member/backup tests/daemon/test_service.py tests/test_private
 	tests/zab_raft/storage/test_lmdb_engines.py
 # The libraries and the client commands.
 SERVER_ONLY := migrate/console.py backup/recover.py backup/replacement.py backup/restore.py
-ON_WINDOWS := $(addprefix znoded/,client fencing profiles recipes testing jute command.py command_dispatch.py command_table.py \
-	common/forks.py common/platforms.py) \
+ON_WINDOWS := $(addprefix znoded/,client fencing library_core profiles recipes testing jute \
+	command.py command_dispatch.py command_table.py common/platforms.py) \
 	$(filter-out $(addprefix znoded/cli/,$(SERVER_ONLY)),$(wildcard znoded/cli/*.py znoded/cli/*/*.py)) \
 	znoded/deploy/init znoded/deploy/rollout
 

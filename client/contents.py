@@ -10,7 +10,7 @@ from pathlib import Path
 HERE = Path(__file__).resolve().parent
 #: The folder that has `znoded/` and the licence: the root of the sdist, or of the checkout.
 ROOT = HERE if (HERE / "PKG-INFO").exists() else HERE.parent
-LIBRARIES = ("client", "fencing", "profiles", "recipes", "testing")
+LIBRARIES = ("client", "fencing", "library_core", "profiles", "recipes", "testing")
 
 
 def version() -> str:

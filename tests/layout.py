@@ -32,6 +32,8 @@ LAYERS = [
 ]
 #: The public libraries, which import nothing of the server.
 LIBRARIES = {"client", "recipes", "fencing", "testing"}
+#: What only the libraries use. It is in no layer, so nothing else may import it.
+LIBRARY_CORE = "library_core"
 
 SOURCES = sorted(PACKAGE.rglob("*.py"))
 

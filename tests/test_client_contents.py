@@ -41,7 +41,7 @@ def imports():
 def test_it_has_the_libraries_and_of_the_rest_only_the_helpers_that_they_import(imports):
     packages = {path.relative_to(PACKAGE).parts[0] for path in imports}
     assert packages > LIBRARIES, "add the library to client/contents.py"
-    assert not packages - {"__init__.py", "common", *contents.LIBRARIES}, "move what a library imports to znoded/common"
+    assert not packages - {"__init__.py", "common", *contents.LIBRARIES}, "move it to library_core or common"
     assert {PACKAGE / "common" / f"{name}.py" for name in ("__init__", "atomic_file", "multiplex")} < set(imports)
     assert PACKAGE / "common" / "feature_level.py" not in imports
 

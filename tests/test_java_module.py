@@ -7,10 +7,10 @@ import pytest
 
 from tests.layout import ROOT
 from znoded import __version__
-from znoded.common.instance_format import Instance, encode
 from znoded.common.lock_queue import LockQueue, parse
-from znoded.common.shard_set import owners
-from znoded.common.tenure import Tenure
+from znoded.library_core.instance_format import Instance, encode
+from znoded.library_core.shard_set import owners
+from znoded.library_core.tenure import Tenure
 
 POM = ElementTree.parse(ROOT / "java/pom.xml")
 

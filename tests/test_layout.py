@@ -15,7 +15,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.layout import LAYERS, LIBRARIES, PACKAGE, ROOT, SOURCES, leads_somewhere
+from tests.layout import LAYERS, LIBRARIES, LIBRARY_CORE, PACKAGE, ROOT, SOURCES, leads_somewhere
 
 OTHER_SOURCES = sorted(
     path for folder in ("tests", "bench", "examples") for path in (ROOT / folder).rglob("*.py") if path.stat().st_size
@@ -26,7 +26,8 @@ KEPT_FOLDERS = (
 TEXT_SUFFIXES = {".py", ".toml", ".cfg", ".md", ".service", ".c", ".h", ".java", ".go", ".js", ".sh", ".txt", ""}
 
 MAY_IMPORT = {name: set().union(*LAYERS[:depth]) for depth, layer in enumerate(LAYERS) for name in layer}
-MAY_IMPORT |= dict.fromkeys(LIBRARIES, LAYERS[0] | {"profiles"})
+MAY_IMPORT |= dict.fromkeys(LIBRARIES, LAYERS[0] | {"profiles", LIBRARY_CORE})
+MAY_IMPORT[LIBRARY_CORE] = LAYERS[0]
 MAY_IMPORT["cli"] |= {"testing", "recipes"}  # for `serve --members` and `lock`
 #: A string that is a module's name, as `import_module` or `python -m` takes it, or a program that imports one.
 NAMED_MODULE = re.compile(r"^(znoded(?:\.\w+)+)(?::\w+)?$|(?:-m|\bfrom|\bimport) (znoded(?:\.\w+)+)")
@@ -127,7 +128,16 @@ def test_a_library_imports_no_helper_of_the_server() -> None:
         return helpers & {module.stem for module in modules_imported_by(path)}
 
     assert server_helpers(PACKAGE / "tree" / "tree.py")
-    assert not findings([path for path in SOURCES if package_of(path) in LIBRARIES], server_helpers)
+    assert not findings([path for path in SOURCES if package_of(path) in {*LIBRARIES, LIBRARY_CORE}], server_helpers)
+
+
+def test_common_has_no_module_that_only_the_libraries_use() -> None:
+    """What a command reaches only through a library is that library's."""
+    used = [path for path in SOURCES if package_of(path) not in {"common", *LIBRARIES, LIBRARY_CORE}]
+    for importer in used:
+        used += {path for path in modules_imported_by(importer) if package_of(path) == "common"}.difference(used)
+    common = [path for path in SOURCES if package_of(path) == "common" and path.stem != "__init__"]
+    assert not [path.name for path in common if path not in used], f"move it to znoded/{LIBRARY_CORE}"
 
 
 def test_the_commands_for_znodes_and_for_history_share_only_what_is_below_both() -> None:

@@ -42,9 +42,9 @@ from tests.jute import factory
 from tests.server.harness import close
 from znoded.client import ApiError, Held, LockLost, Standing, Unavailable
 from znoded.client.keep_alives import BATCH_THRESHOLD
-from znoded.common.lock_rules import ANSWER_S, TRY_S
 from znoded.jute.ops import Op, Perm
 from znoded.jute.records import Acl, SetAclRequest
+from znoded.library_core.lock_rules import ANSWER_S, TRY_S
 from znoded.tree.memory import NO_LIMIT
 
 SAFE, JEOPARDY, LOST = Standing

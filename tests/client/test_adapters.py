@@ -67,7 +67,7 @@ async def connect(io, listener):
 
 def as_parent():
     """What is made in this context seems inherited afterwards."""
-    return patch("znoded.common.forks.os", SimpleNamespace(getpid=lambda: -1))
+    return patch("znoded.library_core.forks.os", SimpleNamespace(getpid=lambda: -1))
 
 
 def test_bytes_pass_in_both_directions_until_the_peer_closes(io, listener):

@@ -4,7 +4,7 @@ import pytest
 
 from tests.client.world import PRIVATE, refusal, worlds
 from znoded.client import ConfigUnavailable
-from znoded.common import config_cache, config_file
+from znoded.library_core import config_cache, config_file
 
 
 def numbers(znodes):

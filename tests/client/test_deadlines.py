@@ -4,7 +4,7 @@ import pytest
 
 from tests.client.world import SILENCE, refusal, worlds
 from znoded.client import Standing, Unavailable
-from znoded.common.lock_rules import ANSWER_S, TRY_S
+from znoded.library_core.lock_rules import ANSWER_S, TRY_S
 
 MARGIN_S = 0.05
 all_worlds = worlds("asyncio", "twisted", "plain")

@@ -10,11 +10,11 @@ from tests.client.world import SILENCE, late, refusal, worlds
 from tests.jute import factory
 from tests.server.harness import close
 from znoded.client import ApiError, ConfigUnavailable, HandshakeRefused
-from znoded.common import config_file
-from znoded.common.following import VERIFY_S
-from znoded.common.service_listing import DOUBT_S
 from znoded.jute.ops import Op, Perm
 from znoded.jute.records import Acl, SetAclRequest
+from znoded.library_core import config_file
+from znoded.library_core.following import VERIFY_S
+from znoded.library_core.service_listing import DOUBT_S
 
 PATH = "/services/billing"
 DATA = '{"id": ""}'

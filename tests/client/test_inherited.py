@@ -18,7 +18,7 @@ def fork(world):
         parent.stop()
         world.log.clear()
 
-    parent = patch("znoded.common.forks.os", SimpleNamespace(getpid=lambda: -1))
+    parent = patch("znoded.library_core.forks.os", SimpleNamespace(getpid=lambda: -1))
     parent.start()
     world.client = world.new_client(max_plain_waits=1)
     yield become_child

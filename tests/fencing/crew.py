@@ -12,8 +12,8 @@ import math
 from collections import Counter
 from enum import Enum, auto
 
-from znoded.common.shard_set import ShardSet
-from znoded.common.tenure import Standing
+from znoded.library_core.shard_set import ShardSet
+from znoded.library_core.tenure import Standing
 from znoded.tree.znode import owner_of
 
 SHARD_COUNT = 4

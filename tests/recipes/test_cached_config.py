@@ -10,7 +10,7 @@ from kazoo.security import make_digest_acl
 from tests.recipes.conftest import TOML
 from tests.support.server_process import ServerProcess
 from tests.support.waiting import WAIT_TIMEOUT_S, wait_until
-from znoded.common import config_cache, config_file, following
+from znoded.library_core import config_cache, config_file, following
 from znoded.recipes import CachedConfig, ConfigUnavailable, follower, subtree
 
 

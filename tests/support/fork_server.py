@@ -18,7 +18,7 @@ from contextlib import contextmanager
 from importlib import import_module
 
 from tests.support.server_process import ROOT, TWISTD
-from znoded.common.forks import Origin
+from znoded.library_core.forks import Origin
 from znoded.testing import reaper
 from znoded.testing.control import module_command
 

@@ -11,7 +11,7 @@ FIXTURES = """
 import os, sys
 import pytest
 from tests.testing.clients import connected
-from znoded.common.forks import ForkError
+from znoded.library_core.forks import ForkError
 from znoded.testing import Cluster, Server
 
 def refused(target, *calls):
@@ -51,7 +51,7 @@ print("done")
 HARNESS = """
 import os, sys
 import pytest
-from znoded.common.forks import ForkError
+from znoded.library_core.forks import ForkError
 from znoded.testing import KazooTestCase
 
 os.environ["ZOOKEEPER_CLUSTER_SIZE"] = "1"

@@ -19,11 +19,11 @@ from znoded.client.sessions import Session
 from znoded.client.shards import Shards
 from znoded.client.txn import Committed, Txn
 from znoded.client.values import Child, Children, Event, Events, Item, Leader, Page, Progress
-from znoded.common.following import ConfigUnavailable
-from znoded.common.forks import ForkError
-from znoded.common.instances import Instance
-from znoded.common.shard_set import ShardsMismatch
-from znoded.common.tenure import Standing
+from znoded.library_core.following import ConfigUnavailable
+from znoded.library_core.forks import ForkError
+from znoded.library_core.instances import Instance
+from znoded.library_core.shard_set import ShardsMismatch
+from znoded.library_core.tenure import Standing
 from znoded.profiles.profile import Profile
 
 __all__ = [

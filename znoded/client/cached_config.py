@@ -1,4 +1,4 @@
-"""Configuration from a subtree, kept in memory and on disk. `znoded.common.config_cache` decides what is published."""
+"""Configuration from a subtree, kept in memory and on disk. `library_core/config_cache.py` decides what to publish."""
 
 from __future__ import annotations
 
@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, Generic, Protocol, Self, TypeVar
 
 from znoded.client.follower import Follower, Round, wait_for
 from znoded.client.subtree import Subtree
-from znoded.common.config_cache import ConfigCache, ConfigOptions, Znodes, value_of
+from znoded.library_core.config_cache import ConfigCache, ConfigOptions, Znodes, value_of
 
 if TYPE_CHECKING:
     from znoded.client.client import Client

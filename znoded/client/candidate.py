@@ -12,8 +12,8 @@ from znoded.client.follower import wait_for
 from znoded.client.io import Signal
 from znoded.client.locks import Held
 from znoded.client.runner import Run, is_cancellation
-from znoded.common.leading import PAUSE_S, STOP_S, TaskLog
-from znoded.common.tenure import Standing
+from znoded.library_core.leading import PAUSE_S, STOP_S, TaskLog
+from znoded.library_core.tenure import Standing
 
 log = logging.getLogger("znoded.client")
 

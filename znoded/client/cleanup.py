@@ -8,7 +8,7 @@ from znoded.client.errors import ApiError, Unavailable
 from znoded.client.io import Io
 from znoded.client.retries import Retrier
 from znoded.client.values import Fields
-from znoded.common.forks import Origin
+from znoded.library_core.forks import Origin
 
 
 class Cleanup:

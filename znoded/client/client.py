@@ -51,10 +51,10 @@ from znoded.client.values import (
     encoded,
     items_of,
 )
-from znoded.common.config_cache import ConfigOptions, Znodes
-from znoded.common.forks import Origin
-from znoded.common.instances import Entry, Instance, InstanceParser, Metadata
-from znoded.common.shard_set import S, ShardSet
+from znoded.library_core.config_cache import ConfigOptions, Znodes
+from znoded.library_core.forks import Origin
+from znoded.library_core.instances import Entry, Instance, InstanceParser, Metadata
+from znoded.library_core.shard_set import S, ShardSet
 
 #: The timeout of one attempt. A working member responds sooner, if only with an error.
 RESPONSE_TIMEOUT_S = 15.0

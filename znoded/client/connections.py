@@ -17,8 +17,8 @@ from znoded.client.multiplexed import Link
 from znoded.client.pool import Pool
 from znoded.common import multiplex
 from znoded.common.addresses import Address
-from znoded.common.forks import Origin
 from znoded.common.tls_causes import NEEDS_TLS, PROBE_TIMEOUT_S, TLS_RECORDS, Handshakes, client_hello, lasting_cause
+from znoded.library_core.forks import Origin
 
 #: HTTP statuses of a temporarily failed upgrade. They do not show whether the member supports multiplexing.
 UNAVAILABLE = frozenset((429, 502, 503, 504))

@@ -1,4 +1,4 @@
-"""Keeps the list of a service's instances. `znoded.common.instances` describes the keys."""
+"""Keeps the list of a service's instances. `znoded.library_core.instances` describes the keys."""
 
 from __future__ import annotations
 
@@ -8,9 +8,9 @@ from znoded.client.cached_config import CachedConfig, Reader
 from znoded.client.errors import ApiError
 from znoded.client.follower import Change, Round
 from znoded.client.subtree import pages
-from znoded.common.config_cache import ConfigCache, Znodes, check_size
-from znoded.common.instances import Instance
-from znoded.common.service_listing import ServiceListing
+from znoded.library_core.config_cache import ConfigCache, Znodes, check_size
+from znoded.library_core.instances import Instance
+from znoded.library_core.service_listing import ServiceListing
 
 if TYPE_CHECKING:
     from znoded.client.client import Client

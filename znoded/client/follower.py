@@ -1,4 +1,4 @@
-"""Runs the reads of a cache or a registration: after a watch's events, and when `znoded.common.following` says so."""
+"""Runs the reads of a cache or a registration: after a watch's events, and when `library_core/following.py` says so."""
 
 from __future__ import annotations
 
@@ -11,9 +11,9 @@ from znoded.client.errors import Unavailable
 from znoded.client.io import Io, Signal
 from znoded.client.retries import Retrier
 from znoded.client.values import Events, Progress
-from znoded.common.config_cache import MAX_ZNODES
-from znoded.common.following import OUTAGE_S, RETRY_S, ReadSchedule, is_refusal, is_transient
-from znoded.common.forks import Origin
+from znoded.library_core.config_cache import MAX_ZNODES
+from znoded.library_core.following import OUTAGE_S, RETRY_S, ReadSchedule, is_refusal, is_transient
+from znoded.library_core.forks import Origin
 
 
 class Change(NamedTuple):

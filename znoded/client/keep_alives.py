@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING
 from znoded.client.errors import ApiError, Unavailable
 from znoded.client.io import Signal
 from znoded.client.values import Fields
-from znoded.common.forks import ForkError, Origin
+from znoded.library_core.forks import ForkError, Origin
 
 if TYPE_CHECKING:
     from znoded.client.client import Client

@@ -9,8 +9,8 @@ from typing import TYPE_CHECKING
 from znoded.client.candidate import Candidate
 from znoded.client.locks import Held
 from znoded.client.runner import Options, Run, Runner
-from znoded.common.config_cache import normalized
-from znoded.common.leading import check_task
+from znoded.library_core.config_cache import normalized
+from znoded.library_core.leading import check_task
 
 if TYPE_CHECKING:
     from znoded.client.client import Client

@@ -12,8 +12,8 @@ from typing import TYPE_CHECKING
 from znoded.client.errors import ApiError, Unavailable
 from znoded.client.retries import Retrier
 from znoded.client.values import Fields, Item
-from znoded.common.forks import Origin
 from znoded.common.lock_queue import DELAY_ROOT, found_delay_ms, kept_names
+from znoded.library_core.forks import Origin
 
 if TYPE_CHECKING:
     from znoded.client.calls import Call

@@ -16,8 +16,8 @@ from znoded.client.errors import ApiError, LockLost, Unavailable
 from znoded.client.io import Signal
 from znoded.client.retries import Retrier, until_lost
 from znoded.client.values import Fields
-from znoded.common.lock_rules import ANSWER_S, limit_s, release_shows_loss
-from znoded.common.tenure import Standing
+from znoded.library_core.lock_rules import ANSWER_S, limit_s, release_shows_loss
+from znoded.library_core.tenure import Standing
 
 if TYPE_CHECKING:
     from znoded.client.client import Client

@@ -1,4 +1,4 @@
-"""Keeps one instance of a service registered. `znoded.common.instances` describes the keys."""
+"""Keeps one instance of a service registered. `znoded.library_core.instances` describes the keys."""
 
 from __future__ import annotations
 
@@ -16,9 +16,9 @@ from znoded.client.retries import Retrier
 from znoded.client.sessions import Session
 from znoded.client.txn import Acl
 from znoded.client.values import Item
-from znoded.common.config_cache import check_seconds
-from znoded.common.following import ABORT_TIMEOUT_S, is_transient
-from znoded.common.instances import LEAVE_TIMEOUT_S, Action, Entry, Found, Instance, Metadata, Write
+from znoded.library_core.config_cache import check_seconds
+from znoded.library_core.following import ABORT_TIMEOUT_S, is_transient
+from znoded.library_core.instances import LEAVE_TIMEOUT_S, Action, Entry, Found, Instance, Metadata, Write
 
 if TYPE_CHECKING:
     from znoded.client.client import Client

@@ -10,7 +10,7 @@ from typing import TypeVar
 
 from znoded.client.io import Io
 from znoded.common.backoff import Backoff
-from znoded.common.lock_rules import ANSWER_S
+from znoded.library_core.lock_rules import ANSWER_S
 
 #: The first and the longest pause before a retry.
 FIRST_PAUSE_S, MAX_PAUSE_S = 0.05, 1.0

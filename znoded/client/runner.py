@@ -16,12 +16,12 @@ from znoded.client.io import Signal
 from znoded.client.locks import Held, OnStanding
 from znoded.client.sessions import Session
 from znoded.client.txn import Acl
-from znoded.common.config_cache import check_seconds
-from znoded.common.following import ABORT_TIMEOUT_S, is_transient
-from znoded.common.forks import Origin
-from znoded.common.leading import STOP_S, Failures, check_identifier, identifier_or_default
-from znoded.common.lock_rules import ANSWER_S
-from znoded.common.shard_set import ShardsMismatch
+from znoded.library_core.config_cache import check_seconds
+from znoded.library_core.following import ABORT_TIMEOUT_S, is_transient
+from znoded.library_core.forks import Origin
+from znoded.library_core.leading import STOP_S, Failures, check_identifier, identifier_or_default
+from znoded.library_core.lock_rules import ANSWER_S
+from znoded.library_core.shard_set import ShardsMismatch
 
 if TYPE_CHECKING:
     from znoded.client.client import Client

@@ -14,8 +14,8 @@ from znoded.client.held_keys import HeldKeys
 from znoded.client.keep_alives import KeepAlives
 from znoded.client.lock_delays import LockDelays
 from znoded.client.values import Fields
-from znoded.common.forks import ForkError, Origin
-from znoded.common.tenure import GRACE_S, Standing, Tenure
+from znoded.library_core.forks import ForkError, Origin
+from znoded.library_core.tenure import GRACE_S, Standing, Tenure
 
 if TYPE_CHECKING:
     from znoded.client.client import Client

@@ -1,4 +1,4 @@
-"""Divides a set of shards among workers. `znoded.common.shard_set` describes the keys and the assignment."""
+"""Divides a set of shards among workers. `znoded.library_core.shard_set` describes the keys and the assignment."""
 
 from __future__ import annotations
 
@@ -16,8 +16,8 @@ from znoded.client.registration import Registration
 from znoded.client.runner import Options, Run, Runner, until_cancelled
 from znoded.client.subtree import pages
 from znoded.client.txn import Acl
-from znoded.common.leading import SETTLE_S, check_task
-from znoded.common.shard_set import MAX_WRITES, S, ShardSet, new_worker_id
+from znoded.library_core.leading import SETTLE_S, check_task
+from znoded.library_core.shard_set import MAX_WRITES, S, ShardSet, new_worker_id
 
 if TYPE_CHECKING:
     from znoded.client.client import Client

@@ -8,7 +8,7 @@ import sys
 from collections.abc import Callable
 from weakref import WeakSet
 
-from znoded.common.forks import Origin, after_fork, disown_sockets
+from znoded.library_core.forks import Origin, after_fork, disown_sockets
 
 #: TCP keepalive options: after 10 s of silence, send three probes 5 s apart. So a long wait fails over if its member
 #: vanishes without closing the connection. macOS calls the first option TCP_KEEPALIVE.

@@ -13,8 +13,8 @@ from typing import TYPE_CHECKING
 from znoded.client.errors import ApiError
 from znoded.client.follower import Change, Round
 from znoded.client.values import Children, Item, decoded
-from znoded.common.config_cache import Znodes, check_size
-from znoded.common.following import ConfigUnavailable, Refused, denied
+from znoded.library_core.config_cache import Znodes, check_size
+from znoded.library_core.following import ConfigUnavailable, Refused, denied
 
 if TYPE_CHECKING:
     from znoded.client.client import Client

@@ -6,10 +6,10 @@ They need neither Kazoo nor a server, since the tokens come with the requests. S
 adapts the caller's connection (`connections.py`), and runs that database's statements (`dialects.py`).
 """
 
-from znoded.common.forks import ForkError
 from znoded.fencing.errors import OutsideTransaction, StaleSnapshot, StaleToken
 from znoded.fencing.in_process import InProcessGuard
 from znoded.fencing.sql import AsyncFencingGuard, FencingGuard
+from znoded.library_core.forks import ForkError
 
 __all__ = [
     "AsyncFencingGuard",

@@ -6,9 +6,9 @@ import threading
 from collections.abc import Iterator
 from contextlib import contextmanager
 
-from znoded.common.forks import Origin
 from znoded.fencing.errors import StaleToken
 from znoded.fencing.tokens import Token, token_number
+from znoded.library_core.forks import Origin
 
 
 class InProcessGuard:

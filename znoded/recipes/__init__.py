@@ -17,11 +17,11 @@ from importlib import import_module
 from typing import TYPE_CHECKING
 
 if TYPE_CHECKING:
-    from znoded.common.following import ConfigUnavailable
-    from znoded.common.forks import ForkError
-    from znoded.common.instances import Instance
-    from znoded.common.shard_set import ShardsMismatch
-    from znoded.common.tenure import Standing
+    from znoded.library_core.following import ConfigUnavailable
+    from znoded.library_core.forks import ForkError
+    from znoded.library_core.instances import Instance
+    from znoded.library_core.shard_set import ShardsMismatch
+    from znoded.library_core.tenure import Standing
     from znoded.profiles.profile import Profile
     from znoded.recipes.cached_config import CachedConfig
     from znoded.recipes.connection import kazoo_client
@@ -62,11 +62,11 @@ __all__ = [
     "kazoo_client",
 ]
 _NAMES = {
-    "znoded.common.following": ("ConfigUnavailable",),
-    "znoded.common.forks": ("ForkError",),
-    "znoded.common.instances": ("Instance",),
-    "znoded.common.shard_set": ("ShardsMismatch",),
-    "znoded.common.tenure": ("Standing",),
+    "znoded.library_core.following": ("ConfigUnavailable",),
+    "znoded.library_core.forks": ("ForkError",),
+    "znoded.library_core.instances": ("Instance",),
+    "znoded.library_core.shard_set": ("ShardsMismatch",),
+    "znoded.library_core.tenure": ("Standing",),
     "znoded.profiles.profile": ("Profile",),
     "znoded.recipes.cached_config": ("CachedConfig",),
     "znoded.recipes.connection": ("kazoo_client",),

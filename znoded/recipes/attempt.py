@@ -24,10 +24,10 @@ from kazoo.exceptions import (
 
 from znoded.common.acl_rule import Use
 from znoded.common.acls import Acl
-from znoded.common.following import verify_in_s
 from znoded.common.lock_queue import Contender, name_prefixes
-from znoded.common.lock_rules import ANSWER_S, TRY_S, limit_s
-from znoded.common.tenure import Tenure
+from znoded.library_core.following import verify_in_s
+from znoded.library_core.lock_rules import ANSWER_S, TRY_S, limit_s
+from znoded.library_core.tenure import Tenure
 from znoded.recipes.clock import Clock, Event
 from znoded.recipes.connection import Connection, cap_backoff, per_client
 from znoded.recipes.dispatcher import POLL_S, Dispatcher, Reply, Send

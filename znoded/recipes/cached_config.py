@@ -14,8 +14,8 @@ from collections.abc import Callable
 from functools import partial
 from typing import Any, Generic, Protocol, Self, TypeVar
 
-from znoded.common.config_cache import ConfigCache, ConfigOptions, Znodes, value_of
-from znoded.common.forks import after_fork
+from znoded.library_core.config_cache import ConfigCache, ConfigOptions, Znodes, value_of
+from znoded.library_core.forks import after_fork
 from znoded.recipes.connection import Connection, check_client
 from znoded.recipes.follower import Follower, Round
 from znoded.recipes.subtree import Subtree

@@ -9,8 +9,8 @@ from collections.abc import Callable
 
 from kazoo.exceptions import ConnectionLoss
 
-from znoded.common.leading import PAUSE_S, STOP_S, TaskLog, check_task
-from znoded.common.tenure import Standing
+from znoded.library_core.leading import PAUSE_S, STOP_S, TaskLog, check_task
+from znoded.library_core.tenure import Standing
 from znoded.recipes.clock import Event
 from znoded.recipes.connection import per_client
 from znoded.recipes.dispatcher import Dispatcher, Reply

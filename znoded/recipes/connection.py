@@ -13,8 +13,8 @@ from typing import Any, TypeVar, cast
 from kazoo.exceptions import KazooException
 from kazoo.protocol.states import KazooState
 
-from znoded.common.forks import Origin
 from znoded.common.kazoo_types import AsyncResult, KazooLike
+from znoded.library_core.forks import Origin
 from znoded.profiles.profile import Profile, profile_in
 from znoded.recipes.clients import RETRY, arguments_of, checked_hosts, clone, hosts_of, new_client
 from znoded.recipes.clock import Event

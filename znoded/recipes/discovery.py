@@ -1,4 +1,4 @@
-"""Keeps the list of a service's instances. `znoded.common.instances` describes the znodes."""
+"""Keeps the list of a service's instances. `znoded.library_core.instances` describes the znodes."""
 
 from __future__ import annotations
 
@@ -11,9 +11,9 @@ from typing import Any
 
 from kazoo.exceptions import NoAuthError, NoNodeError
 
-from znoded.common.config_cache import ConfigCache, check_size
-from znoded.common.instances import Instance, InstanceParser
-from znoded.common.service_listing import ServiceListing
+from znoded.library_core.config_cache import ConfigCache, check_size
+from znoded.library_core.instances import Instance, InstanceParser
+from znoded.library_core.service_listing import ServiceListing
 from znoded.recipes.cached_config import CachedConfig, Reader
 from znoded.recipes.follower import Follower
 from znoded.recipes.stat_check import Seen, StatCheck

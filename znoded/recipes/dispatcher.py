@@ -21,8 +21,8 @@ from typing import Any
 from kazoo.exceptions import ConnectionLoss
 from kazoo.protocol.states import KazooState, KeeperState
 
-from znoded.common.forks import Origin
 from znoded.common.kazoo_types import KazooLike
+from znoded.library_core.forks import Origin
 from znoded.recipes.clock import Event
 
 #: The maximum number of requests in flight. Lease confirmations may exceed it.

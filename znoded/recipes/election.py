@@ -11,9 +11,9 @@ from typing import Any, NamedTuple, TypeVar
 from kazoo.exceptions import ConnectionClosedError, ConnectionLoss, NoAuthError, NoNodeError, SessionExpiredError
 from kazoo.protocol.paths import normpath
 
-from znoded.common.following import is_refusal
 from znoded.common.kazoo_types import KazooLike
-from znoded.common.tenure import GRACE_S
+from znoded.library_core.following import is_refusal
+from znoded.library_core.tenure import GRACE_S
 from znoded.recipes.clock import Clock
 from znoded.recipes.connection import Connection, check_client, connected
 from znoded.recipes.errors import AcquireCancelled

@@ -1,4 +1,4 @@
-"""Runs a recipe's reads on Kazoo: after a watch event or a reconnect, and when `znoded.common.following` says so."""
+"""Runs a recipe's reads on Kazoo: after a watch event or a reconnect, and when `library_core/following.py` says so."""
 
 from __future__ import annotations
 
@@ -9,8 +9,8 @@ from typing import Any, NamedTuple
 
 from kazoo.exceptions import ConnectionLoss, KazooException, NoAuthError, NoNodeError
 
-from znoded.common.following import ABORT_TIMEOUT_S, OUTAGE_S, ConfigUnavailable, ReadSchedule, Refused, denied
 from znoded.common.kazoo_types import KazooLike
+from znoded.library_core.following import ABORT_TIMEOUT_S, OUTAGE_S, ConfigUnavailable, ReadSchedule, Refused, denied
 from znoded.recipes.clients import hosts_of
 from znoded.recipes.connection import Connection, cap_backoff, per_client
 from znoded.recipes.watching import Watching

@@ -11,8 +11,8 @@ from kazoo.protocol.serialization import Create
 
 from znoded.common.acl_rule import Use
 from znoded.common.acls import Acl
-from znoded.common.forks import Origin
 from znoded.common.kazoo_types import KazooLike
+from znoded.library_core.forks import Origin
 from znoded.recipes.connection import per_client
 from znoded.recipes.dispatcher import Dispatcher, Send
 from znoded.recipes.errors import LeaseLost

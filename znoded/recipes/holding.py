@@ -16,7 +16,7 @@ from kazoo.protocol.paths import _prefix_root
 from kazoo.protocol.states import EventType, KazooState
 
 from znoded.common.kazoo_types import KazooLike
-from znoded.common.tenure import Standing, Tenure
+from znoded.library_core.tenure import Standing, Tenure
 from znoded.recipes.clock import Clock
 from znoded.recipes.connection import per_client
 from znoded.recipes.dispatcher import Dispatcher, Priority, Reply, session_id

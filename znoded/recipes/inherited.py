@@ -16,8 +16,8 @@ from kazoo.client import KazooClient
 from kazoo.protocol.connection import _CONNECTION_DROP
 from kazoo.protocol.states import KazooState, KeeperState
 
-from znoded.common.forks import ForkError, Origin, after_fork, disown_sockets
 from znoded.common.kazoo_types import KazooLike
+from znoded.library_core.forks import ForkError, Origin, after_fork, disown_sockets
 
 _used: WeakSet[KazooLike] = WeakSet()
 _inherited: WeakSet[KazooLike] = WeakSet()

@@ -9,9 +9,9 @@ from collections.abc import Callable
 from functools import partial
 from typing import Any
 
-from znoded.common.forks import Origin
 from znoded.common.kazoo_types import KazooLike
-from znoded.common.tenure import Standing
+from znoded.library_core.forks import Origin
+from znoded.library_core.tenure import Standing
 from znoded.recipes.clock import Clock, Event
 from znoded.recipes.connection import per_client
 from znoded.recipes.dispatcher import Dispatcher, Priority, Reply

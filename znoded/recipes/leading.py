@@ -6,9 +6,9 @@ from collections.abc import Callable
 from functools import partial
 from typing import Any
 
-from znoded.common.config_cache import normalized
-from znoded.common.leading import identifier_or_default
-from znoded.common.tenure import GRACE_S
+from znoded.library_core.config_cache import normalized
+from znoded.library_core.leading import identifier_or_default
+from znoded.library_core.tenure import GRACE_S
 from znoded.recipes.candidate import Candidate, check_thread_task
 from znoded.recipes.election import Candidacy
 from znoded.recipes.lease import Lease, OnStanding

@@ -13,9 +13,9 @@ from typing import Any, Self
 from kazoo.exceptions import ConnectionLoss, SessionExpiredError
 
 from znoded.common.acls import Acl
-from znoded.common.forks import Origin
-from znoded.common.lock_rules import ANSWER_S, release_shows_loss
-from znoded.common.tenure import Standing, Tenure
+from znoded.library_core.forks import Origin
+from znoded.library_core.lock_rules import ANSWER_S, release_shows_loss
+from znoded.library_core.tenure import Standing, Tenure
 from znoded.recipes.clock import Clock, Event
 from znoded.recipes.connection import Connection, per_client
 from znoded.recipes.dispatcher import Dispatcher, Send

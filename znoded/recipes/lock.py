@@ -7,9 +7,9 @@ from typing import Any
 
 from kazoo.exceptions import NoAuthError, NoNodeError
 
-from znoded.common.forks import Origin
 from znoded.common.kazoo_types import KazooLike
-from znoded.common.tenure import GRACE_S
+from znoded.library_core.forks import Origin
+from znoded.library_core.tenure import GRACE_S
 from znoded.recipes.attempt import Attempt, LockSpec
 from znoded.recipes.clock import SYSTEM_CLOCK, Clock
 from znoded.recipes.connection import Connection, check_client, connected

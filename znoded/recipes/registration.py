@@ -1,4 +1,4 @@
-"""Keeps one instance of a service registered. `znoded.common.instances` describes the znodes."""
+"""Keeps one instance of a service registered. `znoded.library_core.instances` describes the znodes."""
 
 from __future__ import annotations
 
@@ -24,10 +24,10 @@ from kazoo.protocol.serialization import MultiHeader, Transaction
 
 from znoded.common.acl_rule import Use
 from znoded.common.acls import Acl
-from znoded.common.config_cache import check_seconds
-from znoded.common.following import ABORT_TIMEOUT_S, is_refusal, is_transient
-from znoded.common.instances import LEAVE_TIMEOUT_S, Action, Entry, Found, Instance, Metadata, Write
 from znoded.common.kazoo_types import ZnodeStat
+from znoded.library_core.config_cache import check_seconds
+from znoded.library_core.following import ABORT_TIMEOUT_S, is_refusal, is_transient
+from znoded.library_core.instances import LEAVE_TIMEOUT_S, Action, Entry, Found, Instance, Metadata, Write
 from znoded.recipes.connection import Connection, check_client, send_request
 from znoded.recipes.follower import POLL_S, Follower, require_chroot
 from znoded.recipes.inheritance import Inheritance

@@ -12,11 +12,11 @@ from typing import Any, Self
 
 from kazoo.exceptions import SessionExpiredError
 
-from znoded.common.config_cache import check_seconds
-from znoded.common.following import ABORT_TIMEOUT_S, ConfigUnavailable, is_refusal, is_transient
-from znoded.common.leading import STOP_S, Failures, check_identifier
-from znoded.common.lock_rules import ANSWER_S
-from znoded.common.shard_set import ShardsMismatch
+from znoded.library_core.config_cache import check_seconds
+from znoded.library_core.following import ABORT_TIMEOUT_S, ConfigUnavailable, is_refusal, is_transient
+from znoded.library_core.leading import STOP_S, Failures, check_identifier
+from znoded.library_core.lock_rules import ANSWER_S
+from znoded.library_core.shard_set import ShardsMismatch
 from znoded.recipes.clock import SYSTEM_CLOCK, Event
 from znoded.recipes.connection import Connection, check_client
 from znoded.recipes.errors import SessionTimeoutUnknown

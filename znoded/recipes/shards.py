@@ -1,4 +1,4 @@
-"""Divides a set of shards among workers. `znoded.common.shard_set` describes the znodes and the assignment."""
+"""Divides a set of shards among workers. `znoded.library_core.shard_set` describes the znodes and the assignment."""
 
 from __future__ import annotations
 
@@ -11,9 +11,9 @@ from typing import Any, Generic
 from kazoo.exceptions import BadVersionError, ConnectionLoss, NodeExistsError, NoNodeError
 
 from znoded.common.acl_rule import Use
-from znoded.common.leading import SETTLE_S, identifier_or_default
-from znoded.common.shard_set import MAX_WRITES, S, ShardSet, new_worker_id
-from znoded.common.tenure import GRACE_S
+from znoded.library_core.leading import SETTLE_S, identifier_or_default
+from znoded.library_core.shard_set import MAX_WRITES, S, ShardSet, new_worker_id
+from znoded.library_core.tenure import GRACE_S
 from znoded.recipes.candidate import Candidate, check_thread_task
 from znoded.recipes.clock import Event
 from znoded.recipes.follower import Follower, naming_denial, require_chroot

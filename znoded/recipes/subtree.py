@@ -12,9 +12,9 @@ from typing import Any, NamedTuple
 
 from kazoo.exceptions import NoNodeError
 
-from znoded.common.config_cache import check_size
-from znoded.common.following import ConfigUnavailable
 from znoded.common.kazoo_types import KazooLike
+from znoded.library_core.config_cache import check_size
+from znoded.library_core.following import ConfigUnavailable
 from znoded.recipes.follower import naming_denial, require_chroot
 from znoded.recipes.stat_check import Seen, StatCheck
 

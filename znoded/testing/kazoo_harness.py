@@ -14,7 +14,7 @@ from kazoo.exceptions import KazooException
 from kazoo.protocol.connection import _CONNECTION_DROP, _SESSION_EXPIRED
 from kazoo.protocol.states import KazooState
 
-from znoded.common.forks import Origin
+from znoded.library_core.forks import Origin
 from znoded.testing.kazoo_cluster import ManagedCluster, ManagedServer, SharedCluster, global_cluster
 from znoded.testing.process import START_TIMEOUT_S
 from znoded.testing.sessions import session_id_of

@@ -11,7 +11,7 @@ from typing import Any, Generic, NamedTuple, Self, TypeVar
 
 import tomlkit
 
-from znoded.common.forks import Origin
+from znoded.library_core.forks import Origin
 from znoded.testing.ports import HOST, endpoint
 from znoded.testing.process import POLL_INTERVAL_S, START_TIMEOUT_S, Process
 from znoded.testing.settings import Settings, merged

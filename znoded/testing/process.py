@@ -17,8 +17,8 @@ from contextlib import closing, suppress
 from pathlib import Path
 from typing import NoReturn, Self
 
-from znoded.common.forks import Origin
 from znoded.common.word_client import parse_mode, send_word
+from znoded.library_core.forks import Origin
 from znoded.testing.control import send_command
 from znoded.testing.ports import HOST, endpoint, free_port
 from znoded.testing.program import server_command, server_environment

@@ -15,8 +15,8 @@ from collections.abc import Sequence
 from pathlib import Path
 from typing import Any, NamedTuple
 
-from znoded.common.forks import after_fork
 from znoded.common.platforms import IS_POSIX, needs_posix
+from znoded.library_core.forks import after_fork
 
 #: The helper's program. Killing the group kills the helper too, so it forks a child that leaves the group first.
 #: The child sleeps briefly before it removes the directories, so that killed processes finish their last system call.

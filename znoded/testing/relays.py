@@ -10,7 +10,7 @@ import socket
 import subprocess
 from collections.abc import Mapping
 
-from znoded.common.forks import Origin
+from znoded.library_core.forks import Origin
 from znoded.testing.control import commands, module_command, send_command
 from znoded.testing.network import Cut, Network
 from znoded.testing.process import START_TIMEOUT_S

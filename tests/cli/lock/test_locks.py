@@ -4,7 +4,7 @@ import pytest
 
 from tests.cli.scene import ANN, acl
 from znoded.common.lock_queue import name_prefixes, numbered_infix
-from znoded.common.shard_set import ShardSet
+from znoded.library_core.shard_set import ShardSet
 
 
 def contend(client, lock, identifier, *, is_http):

@@ -33,12 +33,12 @@ from tests.methods.simulation.simulation import Simulation
 from tests.methods.simulation.trouble import Trouble
 from tests.zab_raft.core.history import require
 from znoded.common.lock_queue import name_prefixes
-from znoded.common.tenure import Standing, Tenure
 from znoded.fencing import StaleToken
 from znoded.jute.errors import ErrorCode
 from znoded.jute.ops import CreateFlags, Op
 from znoded.jute.primitives import Reader
 from znoded.jute.stat import Stat
+from znoded.library_core.tenure import Standing, Tenure
 from znoded.recipes.names import Queue, own
 
 WORKERS = 3

@@ -8,8 +8,8 @@ from types import SimpleNamespace
 
 import pytest
 
-from znoded.common import config_file
 from znoded.jute.ops import Op
+from znoded.library_core import config_file
 from znoded.recipes import CachedConfig, ConfigUnavailable, cached_config
 
 

@@ -5,7 +5,7 @@ from kazoo.exceptions import ConnectionLoss, SessionClosedRequireSaslError
 
 from tests.recipes.simulated.conftest import LOCK
 from tests.recipes.simulated.testbed import simulated
-from znoded.common.lock_rules import ANSWER_S
+from znoded.library_core.lock_rules import ANSWER_S
 from znoded.recipes import AcquireTimeout, FencedLock, LeaseLost, Standing
 
 outages = pytest.mark.parametrize("outage", ["cut", "stall"])

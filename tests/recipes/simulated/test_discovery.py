@@ -9,8 +9,8 @@ from kazoo.exceptions import ConnectionClosedError, NoAuthError
 from kazoo.security import CREATOR_ALL_ACL, OPEN_ACL_UNSAFE, make_acl, make_digest_acl
 
 from tests.recipes.simulated.conftest import LOCK
-from znoded.common import config_cache
 from znoded.jute.ops import Op
+from znoded.library_core import config_cache
 from znoded.recipes import ConfigUnavailable, Discovery, FencedElection, Instance, Leader, Registration
 
 PATH = "/services/billing"

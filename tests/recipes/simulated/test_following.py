@@ -8,10 +8,10 @@ from kazoo.exceptions import NoAuthError, NoNodeError, SessionClosedRequireSaslE
 from kazoo.security import OPEN_ACL_UNSAFE, make_acl
 
 from tests.recipes.simulated.testbed import simulated
-from znoded.common import config_file
-from znoded.common.following import VERIFY_S
-from znoded.common.service_listing import DOUBT_S
 from znoded.jute.ops import Op
+from znoded.library_core import config_file
+from znoded.library_core.following import VERIFY_S
+from znoded.library_core.service_listing import DOUBT_S
 from znoded.recipes import CachedConfig, ConfigUnavailable, Discovery, FencedElection, FencedLock, Leader, Registration
 
 PATH = "/services/billing"

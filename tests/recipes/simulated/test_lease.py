@@ -3,7 +3,7 @@
 import pytest
 
 from tests.recipes.simulated.conftest import LOCK
-from znoded.common.tenure import Tenure
+from znoded.library_core.tenure import Tenure
 from znoded.recipes import Lease, Standing
 from znoded.recipes.clock import SystemClock
 from znoded.recipes.connection import Connection

@@ -2,7 +2,7 @@
 
 import pytest
 
-from znoded.common import config_cache
+from znoded.library_core import config_cache
 from znoded.recipes import ConfigUnavailable, subtree
 
 TREE = {"": b"r", "a": b"22", "a/b": b"333", "c": b""}

@@ -5,7 +5,7 @@ from pathlib import Path
 from typing import NamedTuple
 
 from tests.support.waiting import InThread
-from znoded.common.tenure import Standing
+from znoded.library_core.tenure import Standing
 
 LOCK, READ_LOCK, ELECTION = LOCKS = ("lock", "read lock", "election")
 CONFIG, DISCOVERY = COPIES = ("configuration", "discovery")

@@ -7,7 +7,7 @@ from pathlib import Path
 
 from tests.cli.lock.lock_command import ZNODED, end_session, environment
 from tests.contract.locks.libraries.base import Library
-from znoded.common.tenure import Standing
+from znoded.library_core.tenure import Standing
 
 
 class LockCommand(Library):

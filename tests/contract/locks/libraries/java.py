@@ -9,7 +9,7 @@ from pathlib import Path
 from tests.contract.locks.libraries.base import ELECTION, IDENTIFIER, SHARDS, Library, Lost, Task
 from tests.support.waiting import WAIT_TIMEOUT_S, InThread
 from tests.systems.interop.java_programs import MODULE_SOURCES, compile_files, curator_class_path
-from znoded.common.tenure import Standing
+from znoded.library_core.tenure import Standing
 
 
 class JavaError(Exception):

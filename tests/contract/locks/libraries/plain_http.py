@@ -9,7 +9,7 @@ from contextlib import closing, suppress
 
 from tests.contract.locks.libraries.base import Library
 from tests.support.waiting import InThread
-from znoded.common.tenure import Standing, Tenure
+from znoded.library_core.tenure import Standing, Tenure
 
 
 class PlainHttp(Library):

@@ -24,7 +24,7 @@ from tests.contract.locks.world import (
     refused,
 )
 from tests.support.waiting import WAIT_TIMEOUT_S, InThread, wait_until
-from znoded.common.shard_set import ShardSet
+from znoded.library_core.shard_set import ShardSet
 from znoded.recipes import Standing
 
 START_S = WAIT_TIMEOUT_S / 2

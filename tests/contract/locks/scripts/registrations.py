@@ -19,7 +19,7 @@ from tests.contract.locks.world import (
     refused,
 )
 from tests.support.waiting import WAIT_TIMEOUT_S, InThread, wait_until
-from znoded.common.instance_format import decode
+from znoded.library_core.instance_format import decode
 
 START_S = WAIT_TIMEOUT_S / 2
 

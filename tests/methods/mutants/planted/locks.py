@@ -5,7 +5,7 @@ from __future__ import annotations
 from tests.methods.mutants.mutant import Mutant
 from tests.methods.mutants.planted.table import by_name
 
-TENURE = "common/tenure.py"
+TENURE = "library_core/tenure.py"
 OPEN_LOCK = Mutant("lock-lets-everybody-in", "recipes/names.py", "None if blocker is None else blocker.name", "None")
 OPEN_GUARD = Mutant(
     "guard-lets-everybody-in",

@@ -87,7 +87,7 @@ final class ShardRegistry {
         }
     }
 
-    /** Returns the JSON of Curator's ServiceInstance, as znoded/common/instance_format.py writes it. */
+    /** Returns the JSON of Curator's ServiceInstance, as znoded/library_core/instance_format.py writes it. */
     static String instance(String id, String address, long nowMs) {
         StringBuilder escaped = new StringBuilder();
         for (char each : address.toCharArray()) {

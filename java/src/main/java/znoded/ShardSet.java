@@ -23,7 +23,7 @@ import java.util.regex.Pattern;
 import java.util.stream.IntStream;
 import java.util.stream.Stream;
 
-/** A set of shards, its stored form and each shard's owner, as in znoded/common/shard_set.py. No I/O. */
+/** A set of shards, its stored form and each shard's owner, as in znoded/library_core/shard_set.py. No I/O. */
 final class ShardSet {
     private static final int MAX_SHARDS = 10_000;
     /** The stored set must fit into one request. */

@@ -3,8 +3,8 @@ package znoded;
 import znoded.Lease.Standing;
 
 /**
- * Decides whether a lease is safe, in jeopardy or lost, as znoded/common/tenure.py does without a grace period. Times
- * are those of {@link System#nanoTime}, and are passed in.
+ * Decides whether a lease is safe, in jeopardy or lost, as znoded/library_core/tenure.py does without a grace
+ * period. Times are those of {@link System#nanoTime}, and are passed in.
  *
  * <p>Nobody else can have the lock until one session timeout after the last answered request was sent.
  */

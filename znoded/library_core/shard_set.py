@@ -15,7 +15,7 @@ from collections.abc import Iterable
 from hashlib import sha256
 from typing import Generic, TypeVar, cast
 
-from znoded.common.config_cache import normalized
+from znoded.library_core.config_cache import normalized
 
 MAX_SHARDS = 10_000
 #: The stored set must fit into one request.

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from znoded.common.tenure import Standing, Tenure
+from znoded.library_core.tenure import Standing, Tenure
 
 
 def tenure(grace_s: float = 45.0) -> Tenure:

@@ -1,7 +1,7 @@
 """The znodes of service discovery, and the rule for who may write one.
 
 A service is a znode, and each instance is an ephemeral child of it. The child's name is the instance's id, and
-`znoded.common.instance_format` describes its data. The recipes and the HTTP API client both use this.
+`znoded.library_core.instance_format` describes its data. The recipes and the HTTP API client both use this.
 """
 
 from __future__ import annotations
@@ -20,9 +20,9 @@ from functools import partial
 from types import EllipsisType
 from typing import NamedTuple
 
-from znoded.common.config_cache import Znodes, normalized
-from znoded.common.instance_format import Instance as Instance
-from znoded.common.instance_format import Stored, decode, encode
+from znoded.library_core.config_cache import Znodes, normalized
+from znoded.library_core.instance_format import Instance as Instance
+from znoded.library_core.instance_format import Stored, decode, encode
 
 #: How long the end of a registration waits for the cluster. The removal then continues in the background.
 LEAVE_TIMEOUT_S = 5.0

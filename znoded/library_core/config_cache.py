@@ -14,8 +14,8 @@ from pathlib import Path
 from types import MappingProxyType
 from typing import Generic, TypeVar, cast
 
-from znoded.common import config_file
-from znoded.common.following import ConfigUnavailable, is_refusal
+from znoded.library_core import config_file
+from znoded.library_core.following import ConfigUnavailable, is_refusal
 
 T = TypeVar("T")
 #: The data of each znode, by its path relative to the root.

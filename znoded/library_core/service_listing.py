@@ -9,8 +9,8 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import Any
 
-from znoded.common.config_cache import ConfigCache, check_size
-from znoded.common.following import ConfigUnavailable, Refused
+from znoded.library_core.config_cache import ConfigCache, check_size
+from znoded.library_core.following import ConfigUnavailable, Refused
 
 #: How long the last list outlives a service's znode whose absence is in doubt.
 DOUBT_S = 60.0

@@ -4,7 +4,7 @@ import pytest
 from kazoo import exceptions as kazoo
 
 from znoded.client import ApiError, ConfigUnavailable, HandshakeRefused, Unavailable
-from znoded.common.following import RETRY_S, VERIFY_S, ReadSchedule, Refused, is_refusal, is_transient
+from znoded.library_core.following import RETRY_S, VERIFY_S, ReadSchedule, Refused, is_refusal, is_transient
 
 
 def api_error(code):

@@ -5,7 +5,7 @@ from collections import Counter
 
 import pytest
 
-from znoded.common.shard_set import ShardSet, ShardsMismatch, owners
+from znoded.library_core.shard_set import ShardSet, ShardsMismatch, owners
 
 
 def workers(chance, count):

@@ -5,7 +5,7 @@ import logging
 
 import pytest
 
-from znoded.common.instances import Action, Entry, Found, Instance, InstanceParser
+from znoded.library_core.instances import Action, Entry, Found, Instance, InstanceParser
 
 log = logging.getLogger(__name__)
 SPRING = "org.springframework.cloud.zookeeper.discovery.ZookeeperInstance"
