@@ -189,7 +189,7 @@ def test_a_long_list_of_ephemerals_is_cut(server, monkeypatch):
 
 def test_without_a_record_the_client_is_the_creator_of_the_ephemerals_and_the_cause_is_not_guessed(server):
     client = owner(server)
-    server.member.tree.level = Level.ACCESS
+    server.member.tree.level = Level.SESSION_ENDINGS - 1
     server.pass_time(6)
     told = story(server, client.session_id)
     assert (told["author"]["reason"], told["author"]["logins"], told["address"]) == (

@@ -507,7 +507,7 @@ def test_below_level_7_a_contender_has_the_old_name_and_keeps_its_place_when_the
     acquire(api, other, contender=contender(1))
     (key,) = (each.decode() for each in children(api) if each.endswith(b"1"))
     assert re.fullmatch(rf"{LOCK}/{contender(1)}-[0-9a-f]{{8}}-lock-0000000001__lock__0000000001", key)
-    api.member.tree.level = Level.ACCESS
+    api.member.tree.level = Level.NUMBERED_CONTENDERS
     retry = acquire(api, other, contender=contender(1))
     assert release(api, session, first)
     assert (retry.answer()[1]["key"], children(api)) == (key, [key.encode()])

@@ -62,7 +62,11 @@ RELEASED = {
         "tables": "meta.history_time meta.voter_memory",
     },
     6: {"peer frames": "LINEAGE=33"},
-    7: {"peer frames": "TELL=34 TRANSFER=35", "feed frames": "TELL=33"},
+    7: {
+        "features": "SETTINGS_NEED_ADMIN SEQUENCE_LIMIT NUMBERED_CONTENDERS TELL_FRAME TRANSFER_FRAME",
+        "peer frames": "TELL=34 TRANSFER=35",
+        "feed frames": "TELL=33",
+    },
 }
 #: These declare no level in the code. Whoever adds a number must send it only to a member that supports it.
 RELEASED_NUMBERS = {
@@ -102,6 +106,7 @@ def commands():
 
 #: Each is a list of what the code has, with its level.
 DECLARED = {
+    "features": [(name, level) for name, level in Level.__members__.items() if name != level.name],
     "commands": list(commands()),
     "options": [(f"{name}={place}", option.level) for place, (name, option) in enumerate(REPLICATED.items())],
     "ACL schemes": [(scheme.text, scheme.level) for scheme in SCHEMES.values() if scheme.is_valid],

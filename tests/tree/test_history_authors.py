@@ -67,7 +67,7 @@ def test_each_command_of_one_batch_has_its_own_author(tree):
     assert authors(batched) == authors(tree)
 
 
-@pytest.mark.parametrize("level", [Level.ACCESS, Level.INHERITED_ACLS])
+@pytest.mark.parametrize("level", [Level.SESSION_ENDINGS - 1, Level.SESSION_ENDINGS])
 def test_the_end_of_a_session_is_recorded_from_level_8(tree, level):
     tree.raw.level = level
     told = Ending(Reason.OPERATOR, "é" * 200, "[::1]:9", encode_identities([(b"ip", b"::1"), ANN]), "bob")
@@ -89,7 +89,7 @@ def test_the_end_of_a_session_is_recorded_from_level_8(tree, level):
         Author(Cause.CLOSE, 2, "::1", ["digest:ann"], kept._replace(reason=Reason.CLOSED, ended_by=""), timeout_ms),
         *(Author(Cause.EXPIRY, number, None, [], Ending(), timeout_ms) for number in (3, 4)),
     ]
-    if level is Level.ACCESS:
+    if level < Level.SESSION_ENDINGS:
         expected = [Author(Cause.EXPIRY, number, None, []) for number in (1, 2, 3, 4)]
         expected[1] = Author(Cause.CLOSE, 2, "::1", ["digest:ann"])
     assert authors(tree)[1::2] == expected

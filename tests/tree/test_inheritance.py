@@ -91,7 +91,7 @@ def test_a_named_acl_and_zookeepers_own_create_inherit_nothing():
 
 
 def test_below_level_8_nothing_is_inherited():
-    tree, client = below(only(*ANN), ANN, level=Level.ACCESS)
+    tree, client = below(only(*ANN), ANN, level=Level.INHERITED_ACLS - 1)
     assert (put(client, b"/p/a/b"), tree.acl(b"/p/a"), tree.acl(b"/p/a/b")) == (0, OPEN_ACL, OPEN_ACL)
     assert client.create(b"/p/c", acl=ASKING) == ErrorCode.INVALID_ACL
 
@@ -112,7 +112,7 @@ def test_the_entries_that_one_transaction_inherits_are_limited(more, error):
         (world(C | R), None, b"/p/s/i", CURRENT, None),
         (OPEN_ACL, None, b"/p/i", CURRENT, None),
         (OPEN_ACL, None, b"/zookeeper/quota/p/i", CURRENT, None),
-        (OPEN_ACL, None, b"/p/s/i", Level.ACCESS, None),
+        (OPEN_ACL, None, b"/p/s/i", Level.CONTAINER_PARENTS - 1, None),
     ],
 )
 def test_a_new_parent_is_a_container_on_request_unless_it_has_an_acl_of_its_own(parent, acl, path, level, container):

@@ -61,7 +61,7 @@ def due(tree: TreeHarness, after_ms: int, limit: int = 100) -> list[bytes]:
 
 
 @pytest.mark.parametrize(("kind", "marker"), [(b"__WRIT__", b"__lock__"), (b"__READ__", b"__rlock__")])
-@pytest.mark.parametrize("level", [Level.LINEAGE, Level.ACCESS])
+@pytest.mark.parametrize("level", [Level.LINEAGE, Level.NUMBERED_CONTENDERS])
 def test_from_level_7_a_holder_that_the_server_named_leaves_a_placeholder_for_curators_mutex_too(
     tree: TreeHarness, lock: bytes, level, kind, marker
 ) -> None:
@@ -69,7 +69,9 @@ def test_from_level_7_a_holder_that_the_server_named_leaves_a_placeholder_for_cu
     start = b"0000000000-" + b"a" * 32 + b"-" + b"b" * 8 + kind
     path = contend(holder, lock, start + b"0000000000" + marker)
     tree.expire(holder)
-    expected = [kept(path), lock + b"/kept-" + start + b"lock__lock-0000000000"][: 1 + (level == Level.ACCESS)]
+    expected = [kept(path), lock + b"/kept-" + start + b"lock__lock-0000000000"][
+        : 1 + (level == Level.NUMBERED_CONTENDERS)
+    ]
     assert (tree.children(lock), tree.stat(lock).num_children) == (expected, len(expected))
     assert [state for _, state in LockQueue(sorted(map(parse, expected))).states()] == [DELAYED]
     assert due(tree, DELAY_MS + 1) == expected
@@ -308,18 +310,18 @@ def test_what_is_kept_does_not_depend_on_the_order_of_a_sessions_ephemerals(tree
     assert not tree.raw.kept
 
 
-@pytest.mark.parametrize("level", [Level.ACCESS, Level.INHERITED_ACLS])
-def test_a_persistent_child_ahead_does_not_cancel_the_delay(tree: TreeHarness, lock: bytes, level: Level) -> None:
+@pytest.mark.parametrize("level", [Level.DELAY_IGNORES_PERSISTENT - 1, Level.DELAY_IGNORES_PERSISTENT])
+def test_a_persistent_child_ahead_does_not_cancel_the_delay(tree: TreeHarness, lock: bytes, level: int) -> None:
     tree.raw.level, holder = level, tree.session(1)
     holder.create(lock + b"/0000000000")
     path = contend(holder, lock)
     tree.expire(holder)
-    assert (kept(path) in tree.raw.nodes) == (level is Level.INHERITED_ACLS)
+    assert (kept(path) in tree.raw.nodes) == (level is Level.DELAY_IGNORES_PERSISTENT)
 
 
 def test_an_expiry_among_many_nested_locks_calls_the_pulse(tree: TreeHarness, lock: bytes, monkeypatch) -> None:
     monkeypatch.setattr("znoded.tree.lock_delay.STEPS_PER_PULSE", 2)
-    tree.raw.level, holder, pulses = Level.INHERITED_ACLS, tree.session(1), []
+    tree.raw.level, holder, pulses = Level.DELAY_IGNORES_PERSISTENT, tree.session(1), []
     for number in range(4):
         holder.create(lock + b"/%010d" % number)
     path = contend(holder, lock)

@@ -48,7 +48,7 @@ def test_a_parent_created_again_counts_from_zero(client: Client) -> None:
 
 def test_the_last_number_is_given_once(tree: TreeHarness, client: Client) -> None:
     client.create(b"/p")
-    tree.raw.level, tree.raw.created[b"/p"] = Level.ACCESS, INT32_MAX - 1
+    tree.raw.level, tree.raw.created[b"/p"] = Level.SEQUENCE_LIMIT, INT32_MAX - 1
     assert client.create(b"/p/s-", flags=SEQUENTIAL) == b"/p/s-2147483646"
     assert client.create(b"/p/s-", flags=SEQUENTIAL) == ErrorCode.QUOTA_EXCEEDED
     client.delete(b"/p/s-2147483646")
@@ -62,7 +62,7 @@ def test_a_counter_that_is_used_up_stays_so_and_stops_no_other_create(
     tree: TreeHarness, client: Client, count: int
 ) -> None:
     client.create(b"/p")
-    tree.raw.level, tree.raw.created[b"/p"] = Level.ACCESS, count
+    tree.raw.level, tree.raw.created[b"/p"] = Level.SEQUENCE_LIMIT, count
     for path in (b"/p/a", b"/p/b", b"/p/c"):
         assert client.create(path) == path
         assert client.create(b"/p/s-", flags=EPHEMERAL_SEQUENTIAL) == ErrorCode.QUOTA_EXCEEDED
@@ -74,7 +74,7 @@ def test_one_ephemeral_at_a_time_gets_the_last_number(tree: TreeHarness, client:
     client.create(b"/p")
     client.create(b"/p/holder-2147483646")
     client.create(b"/p/HOB-1700000000000")
-    tree.raw.level, tree.raw.created[b"/p"] = Level.INHERITED_ACLS, count
+    tree.raw.level, tree.raw.created[b"/p"] = Level.LAST_SEQUENCE_NUMBER, count
     for _ in range(3):
         assert client.create(b"/p/s-", flags=SEQUENTIAL) == ErrorCode.QUOTA_EXCEEDED
         both = [create(name, flags=EPHEMERAL_SEQUENTIAL) for name in (b"/p/a-", b"/p/b-")]
@@ -91,7 +91,7 @@ def test_the_last_number_is_refused_beside_a_sibling_that_it_would_not_follow(
 ) -> None:
     client.create(b"/p")
     client.create(b"/p/" + sibling)
-    tree.raw.level, tree.raw.created[b"/p"] = Level.INHERITED_ACLS, -1
+    tree.raw.level, tree.raw.created[b"/p"] = Level.LAST_SEQUENCE_NUMBER, -1
     assert client.create(b"/p/y__lock__", flags=EPHEMERAL_SEQUENTIAL) == ErrorCode.QUOTA_EXCEEDED
 
 

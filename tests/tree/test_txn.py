@@ -224,13 +224,13 @@ def test_an_infix_repeats_the_number(carrier: Client, owner: Client) -> None:
         assert done(reply) == [(name, b"")]
 
 
-@pytest.mark.parametrize("level", [Level.LINEAGE, Level.ACCESS])
+@pytest.mark.parametrize("level", [Level.LINEAGE, Level.NUMBERED_CONTENDERS])
 def test_from_level_7_a_nul_in_an_infix_is_the_number(tree: TreeHarness, carrier: Client, owner: Client, level) -> None:
     tree.raw.level = level
     create = op(Kind.CREATE, b"/locks/", flags=EPHEMERAL_SEQUENTIAL, infix=b"-a\0b", parents=True)
     txn(carrier, create, owner=owner.id)
     created = [path for path in tree.raw.nodes if path.startswith(b"/locks/")]
-    assert created == [b"/locks/0000000000-a0000000000b0000000000"] * (level == Level.ACCESS)
+    assert created == [b"/locks/0000000000-a0000000000b0000000000"] * (level == Level.NUMBERED_CONTENDERS)
 
 
 def test_an_infix_means_nothing_without_a_number(carrier: Client) -> None:

@@ -38,7 +38,11 @@ def _versions_by_build_id() -> dict[str, tuple[int, ...]]:
 
 
 class Level(IntEnum):
-    """A feature level: the commands, peer frames and tables that a cluster may use. Each includes all lower levels."""
+    """A feature level: the commands, peer frames and tables that a cluster may use. Each includes all lower levels.
+
+    From level 7, a level is named after its release, and each of its features is an alias, which is what code compares
+    with. Iteration and `name` give only the level's own name.
+    """
 
     #: znoded 0.1, which does not know about levels.
     BASE = 1
@@ -53,13 +57,32 @@ class Level(IntEnum):
     HEALING = 5
     #: znoded 0.6: process ids in the handshake, the comparison of commits at the start of a link, ephemeral puts.
     LINEAGE = 6
-    #: znoded 0.10: a path's quota or lock-delay needs ADMIN on that path; sequence numbers do not wrap; the names
-    #: of the HTTP API's contenders begin with their number; peers send fields and codes.
-    ACCESS = 7
-    #: znoded 0.11: a znode that the HTTP API creates without an ACL inherits its parent's; a used-up sequence counter
-    #: gives its last number to one ephemeral child at a time; a lock's persistent child does not cancel its lock-delay;
-    #: the history records why a session ended; the leader gives a session's report a grace.
-    INHERITED_ACLS = 8
+
+    RELEASE_0_10 = 7
+    #: A path's quota or lock-delay needs ADMIN on that path.
+    SETTINGS_NEED_ADMIN = RELEASE_0_10
+    #: Sequence numbers end at 2^31 - 1, and do not wrap.
+    SEQUENCE_LIMIT = RELEASE_0_10
+    #: The names of the HTTP API's contenders begin with their number, so that all libraries sort them.
+    NUMBERED_CONTENDERS = RELEASE_0_10
+    #: A report on a member's sessions has a peer frame of its own.
+    TELL_FRAME = RELEASE_0_10
+    #: A request to transfer the leadership has a peer frame of its own.
+    TRANSFER_FRAME = RELEASE_0_10
+
+    RELEASE_0_11 = 8
+    #: A znode that the HTTP API creates without an ACL inherits its parent's, as does one with `inherit:parent`.
+    INHERITED_ACLS = RELEASE_0_11
+    #: The HTTP API can create a missing parent as a container.
+    CONTAINER_PARENTS = RELEASE_0_11
+    #: A used-up sequence counter gives its last number to one ephemeral child at a time.
+    LAST_SEQUENCE_NUMBER = RELEASE_0_11
+    #: A lock's persistent child does not cancel its lock-delay.
+    DELAY_IGNORES_PERSISTENT = RELEASE_0_11
+    #: The history records why a session ended.
+    SESSION_ENDINGS = RELEASE_0_11
+    #: The leader gives a session's report a grace, so that reads in quick succession share one report.
+    REPORT_GRACE = RELEASE_0_11
 
 
 #: The highest level that this version supports.

@@ -130,7 +130,7 @@ def create_node(
     if use and parent_acl is not None:
         acl = inherited_acl(tree, parent_acl, use)
     owner = session.id if flags in _EPHEMERAL and not is_container else NO_OWNER
-    if not has_numbers and flags in _SEQUENTIAL and tree.level >= Level.ACCESS:
+    if not has_numbers and flags in _SEQUENTIAL and tree.level >= Level.SEQUENCE_LIMIT:
         _check_last_number(tree, parent, owner)
     path_bytes, data_bytes = len(path), len(data) - 4
     if is_reserved:
@@ -196,7 +196,7 @@ def create_node(
 def next_number(tree: Tree, parent: bytes) -> int:
     """Return the sequence number for the next child of `parent`. From level 8, a used-up counter repeats its last."""
     created = tree.created.get(parent, 0)
-    return INT32_MAX if created < 0 and tree.level >= Level.INHERITED_ACLS else created
+    return INT32_MAX if created < 0 and tree.level >= Level.LAST_SEQUENCE_NUMBER else created
 
 
 def _check_last_number(tree: Tree, parent: bytes, owner: int) -> None:
@@ -204,7 +204,7 @@ def _check_last_number(tree: Tree, parent: bytes, owner: int) -> None:
 
     The child must be ephemeral and sort after every sibling, so that a lock's queue keeps its order.
     """
-    if owner and tree.level >= Level.INHERITED_ACLS:
+    if owner and tree.level >= Level.LAST_SEQUENCE_NUMBER:
         numbers = (sequence_of(each) or 0 for each in paced(tree.children.get(parent, ()), tree.pulse))
         if not any(number < 0 or number == INT32_MAX for number in numbers):
             return

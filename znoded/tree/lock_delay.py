@@ -72,7 +72,8 @@ def keep(tree: Tree, path: bytes) -> None:
     node, acl, before = tree.nodes[path], tree.acls.get(path), tree.large.end_of(parent)
     remove_node(tree, path)
     name = path[len(parent) + 1 :]
-    paths = [parent + b"/" + each for each in (kept_names(name) if tree.level >= Level.ACCESS else [KEPT + name])]
+    names = kept_names(name) if tree.level >= Level.NUMBERED_CONTENDERS else [KEPT + name]
+    paths = [parent + b"/" + each for each in names]
     if any(each in tree.nodes for each in paths):
         return  # a client has taken that name, so there is no delay
     cversion, *middle, count, _ = CHILD_FIELDS.unpack(before)
@@ -140,7 +141,7 @@ def _holders(tree: Tree, parent: bytes, paths: list[bytes], session_id: int) -> 
         return []
     origin, _ = min(numbered)  # a deterministic start: `paths` come from a set, and sequence numbers wrap around
     queue = tree.indexes.contenders(parent)
-    ignored_owners = (session_id, NO_OWNER) if tree.level >= Level.INHERITED_ACLS else (session_id,)
+    ignored_owners = (session_id, NO_OWNER) if tree.level >= Level.DELAY_IGNORES_PERSISTENT else (session_id,)
     #: The distance to the first contender of another session that blocks a writer (False) or a reader (True).
     first = {False: math.inf, True: math.inf}
     for shares in first:

@@ -197,7 +197,7 @@ def attach_session(tree: Tree, session_id: int, attach: int, record: bytes) -> N
 
 def close_session(tree: Tree, session: Session, command: bytes, at: int) -> bytes:
     """Apply a client's closeSession, and return an empty reply. Unlike an expiry, it frees all locks at once."""
-    if session.ephemerals and tree.level >= Level.INHERITED_ACLS:
+    if session.ephemerals and tree.level >= Level.SESSION_ENDINGS:
         ending = ending_in(command[at:])._replace(reason=Reason.CLOSED, identities=command[HEAD_BYTES:at], ended_by="")
         tree.author = ending_author(Cause.CLOSE, session.id, session.timeout_ms, ending)
     else:
@@ -214,7 +214,7 @@ def expire_session(tree: Tree, session_id: int, attach: int, record: bytes) -> N
         raise Refused(ErrorCode.SESSION_EXPIRED)
     if term != tree.term or attach != session.attach:
         raise Refused(ErrorCode.SESSION_MOVED)
-    if session.ephemerals and tree.level >= Level.INHERITED_ACLS:
+    if session.ephemerals and tree.level >= Level.SESSION_ENDINGS:
         tree.author = ending_author(Cause.EXPIRY, session_id, session.timeout_ms, ending_in(record[LONG.size :]))
     else:
         tree.author = encode_author(Cause.EXPIRY, session_id)

@@ -91,7 +91,7 @@ def check_delete(tree: Tree, path: bytes) -> None:
 def _subject(tree: Tree, path: bytes) -> bytes | None:
     """Return the path that the setting at `path` acts on. None if it is no setting, or the write needs no check."""
     root = next((root for root in (quota.ROOT, DELAY_ROOT) if _is_within(path, root)), None)
-    if root is None or tree.level < Level.ACCESS or SUPER in tree.sender():
+    if root is None or tree.level < Level.SETTINGS_NEED_ADMIN or SUPER in tree.sender():
         return None
     found = _QUOTA_ZNODE.search(path) if root == quota.ROOT else None
     return path[len(root) : found.start() if found else None] or b"/"

@@ -408,7 +408,7 @@ class Tree:
         It is negative past 2^31 - 1. From level 7 it stops at -1, so that no sequence number is used twice.
         """
         count = self.created.get(path, 0)
-        return count if count == -1 and self.level >= Level.ACCESS else next_count(count)
+        return count if count == -1 and self.level >= Level.SEQUENCE_LIMIT else next_count(count)
 
     def replace_created(self, path: bytes, count: int | None) -> None:
         """Store the number of children ever created below `path`. Pass None for zero or a deleted znode."""

@@ -60,7 +60,7 @@ _SEQUENTIAL = frozenset((CreateFlags.PERSISTENT_SEQUENTIAL, CreateFlags.EPHEMERA
 #: What a new znode and its missing parents are for.
 _VALUE_USES, _EPHEMERAL_USES = (Use.VALUE, Use.VALUE), (Use.EPHEMERAL, Use.PARENT_OF_EPHEMERALS)
 _LOCK_USES = Use.CONTENDER, Use.PARENT_OF_EPHEMERALS
-_INHERITED_ACLS = Level.INHERITED_ACLS
+_INHERITED_ACLS, _CONTAINER_PARENTS = Level.INHERITED_ACLS, Level.CONTAINER_PARENTS
 
 
 def txn(tree: Tree, session: Session, command: bytes, at: int) -> bytes:
@@ -167,11 +167,11 @@ def _create(tree: Tree, owner: Session, path: bytes, op: TxnOp) -> bytes:
     uses = _VALUE_USES if op.flags not in _EPHEMERAL else _EPHEMERAL_USES if op.infix is None else _LOCK_USES
     use, parent_use = uses if op.acl is None and tree.level >= _INHERITED_ACLS else (0, 0)
     if op.parents:
-        is_container = op.parents == Parents.CONTAINER and tree.level >= _INHERITED_ACLS
+        is_container = op.parents == Parents.CONTAINER and tree.level >= _CONTAINER_PARENTS
         _create_parents(tree, owner, path, op.acl, parent_use, is_container)
     if op.infix is not None and op.flags in _SEQUENTIAL:
         number = numbered(b"", next_number(tree, parent_of(path)))
-        path += number + (op.infix.replace(b"\0", number) if tree.level >= Level.ACCESS else op.infix)
+        path += number + (op.infix.replace(b"\0", number) if tree.level >= Level.NUMBERED_CONTENDERS else op.infix)
     new_path, _ = create_node(tree, owner, path, encode_buffer(op.data), op.acl, op.flags, False, None, use)
     return new_path
 

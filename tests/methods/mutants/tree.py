@@ -13,7 +13,7 @@ MUTANTS = [
     Mutant("quota-binds-others-below", "settings.py", "elif _is_admin(tree, path, tree.sender()):", "elif True:"),
     Mutant("inner-quota-escapes-outer", "settings.py", "raise _refused(Needs.ADMIN_ABOVE)", "pass"),
     Mutant("setting-locks-out-a-later-owner", "settings.py", "raise _refused(Needs.PROTECTED_PATH)", "pass"),
-    Mutant("settings-rule-changes-old-logs", "settings.py", " or tree.level < Level.ACCESS", ""),
+    Mutant("settings-rule-changes-old-logs", "settings.py", " or tree.level < Level.SETTINGS_NEED_ADMIN", ""),
 ]
 
 #: Each lets something other than the log decide the state.

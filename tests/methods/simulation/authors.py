@@ -36,7 +36,7 @@ def check_authors(tree: Tree, reference: Reference) -> int:
                     continue  # an unused server has grown into a cluster, and stored its own change at level 4
                 is_right = author is not None and author.cause in causes and author.session_id == session_id
                 require(is_right, "state machine safety", f"the history says {author} for op {step.op} at {revision}")
-                if step.op == Op.CLOSE_SESSION and step.state.level >= Level.INHERITED_ACLS:
+                if step.op == Op.CLOSE_SESSION and step.state.level >= Level.SESSION_ENDINGS:
                     _check_ending(author, step)
                 count += 1
     return count

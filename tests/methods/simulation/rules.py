@@ -193,7 +193,7 @@ class Rules:
         text = f"{Op(step.op).name} of {path.decode()} gets {error} at zxid {tree.zxid}"
         identities = cached_identities(step.command[HEAD_BYTES : len(step.command) - len(step.record)])
         if step.op == Op.SET_DATA and path in SETTINGS and before.access.phase == "settled":
-            role = "writer" if path == DELAY and tree.level < Level.ACCESS else "admin"
+            role = "writer" if path == DELAY and tree.level < Level.SETTINGS_NEED_ADMIN else "admin"
             is_allowed = before.access.allows(identities, LOCK if path == DELAY else INNER, role)
             require((error == ErrorCode.NO_AUTH) != is_allowed, "settings", f"{text} for {identities}")
             is_writer = path == DELAY and before.access.allows(identities, LOCK, "writer")

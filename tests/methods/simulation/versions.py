@@ -34,7 +34,7 @@ if TYPE_CHECKING:
     from tests.methods.simulation.machine import Machine
     from tests.methods.simulation.simulation import Simulation
 
-LAST_RELEASED = Level.ACCESS
+LAST_RELEASED = Level.RELEASE_0_10
 #: The share of runs that begin with old members.
 MIXED_ODDS = 0.3
 OLD_AT_FIRST_ODDS = 0.8

@@ -138,7 +138,7 @@ def test_a_read_needs_no_report_of_a_session_that_was_just_reported(process):
         return process.reports()
 
     assert [read_by(1), read_by(1)] == [[{1}], [{1}]], "the leader may be of a release that gives no grace"
-    process.tree.level = Level.INHERITED_ACLS
+    process.tree.level = Level.REPORT_GRACE
     assert read_by(1, 2) == [{1, 2}]
     assert read_by(1, after_ms=REPORT_GRACE_MS // 2 - 1) == []
     assert read_by(2, after_ms=1) == [{1, 2}], "the skipped contact is not forgotten"

@@ -95,7 +95,7 @@ class Locks:
 
     async def _enqueue(self, attempt: Attempt) -> None:
         request = attempt.request
-        if self._backend.tree.level >= Level.ACCESS:
+        if self._backend.tree.level >= Level.NUMBERED_CONTENDERS:
             path, infix = attempt.parent, numbered_infix(attempt.own_id, request.is_shared)
         else:  # a name can have its number only twice, which is enough for Kazoo and for Curator's mutex
             path = attempt.parent + attempt.own_id + b"-lock-"

@@ -180,7 +180,7 @@ class Tenants:
         if (path + b"/").startswith(_QUOTAS + b"/zookeeper/"):  # a quota here could block or measure other tenants
             return SUPER in identities
         for_quota = READ if perm == READ else ADMIN
-        for_delay = for_quota if self._tree.level >= Level.ACCESS else perm
+        for_delay = for_quota if self._tree.level >= Level.SETTINGS_NEED_ADMIN else perm
         for root, needed in ((_QUOTAS, for_quota), (_LOCK_DELAYS, for_delay)):
             if path.startswith(root + b"/"):
                 tenant = self.of(path[len(root) :])

@@ -81,8 +81,8 @@ class FrameKind(IntEnum):
 
 #: The feature level that a peer must support to be sent a kind of frame. All peers know the kinds without an entry.
 FRAME_LEVELS: dict[FrameKind, Level] = {
-    FrameKind.TELL: Level.ACCESS,
-    FrameKind.TRANSFER: Level.ACCESS,
+    FrameKind.TELL: Level.TELL_FRAME,
+    FrameKind.TRANSFER: Level.TRANSFER_FRAME,
 }
 #: The frame kinds that `PeerBus` sends only to the leader. It broadcasts all other kinds.
 TO_LEADER = frozenset({FrameKind.TELL, FrameKind.TRANSFER, FrameKind.CONFIGURED, FrameKind.MEMORY})
