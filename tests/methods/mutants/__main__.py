@@ -24,10 +24,12 @@ from queue import SimpleQueue
 
 import pytest
 
+from tests.layout import ROOT
 from tests.methods.mutants.forked import run_module
 from tests.methods.mutants.killers import read_killers, write_killers
-from tests.methods.mutants.mutant import Mutant
-from tests.methods.mutants.targets import CORE, ROOT, TARGETS, Target
+from tests.methods.mutants.mutant import Mutant, Target
+from tests.methods.mutants.raft.core import CORE
+from tests.methods.mutants.targets import TARGETS
 from tests.support.tiers.table import TEST
 
 #: A mutant may make a test loop until its timeout. Without the mutant, it has to pass in that time.

@@ -1,4 +1,4 @@
-"""What a mutant is."""
+"""What a written mutant is, and where it is made."""
 
 from __future__ import annotations
 
@@ -18,3 +18,11 @@ class Mutant(NamedTuple):
         if source.count(self.guard) != 1:
             raise ValueError(f"{self.name}: the guard is {source.count(self.guard)} times in {self.file}")
         return source.replace(self.guard, self.without)
+
+
+class Target(NamedTuple):
+    """A source folder, its mutants, and the tests that must kill them. Paths start at the repository's root."""
+
+    folder: str
+    mutants: list[Mutant]
+    tests: list[str]

@@ -16,8 +16,8 @@ from os.path import normpath
 from pathlib import Path
 from types import CodeType, FunctionType, ModuleType
 
+from tests.layout import ROOT
 from tests.methods.mutants.mutant import Mutant
-from tests.methods.mutants.targets import ROOT
 
 
 @contextmanager

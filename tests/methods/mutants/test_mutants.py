@@ -4,10 +4,11 @@ from __future__ import annotations
 
 import pytest
 
+from tests.layout import ROOT
 from tests.methods.mutants.__main__ import failure_in
 from tests.methods.mutants.killers import read_killers
 from tests.methods.mutants.mutant import Mutant
-from tests.methods.mutants.targets import ROOT, TARGETS
+from tests.methods.mutants.targets import TARGETS
 
 MUTANTS = [pytest.param(target.folder, mutant, id=mutant.name) for target in TARGETS for mutant in target.mutants]
 

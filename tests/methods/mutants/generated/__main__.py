@@ -12,13 +12,13 @@ import sys
 import time
 from pathlib import Path
 
+from tests.layout import ROOT
 from tests.methods.mutants.generated import cache
 from tests.methods.mutants.generated.expression_types import expression_types
 from tests.methods.mutants.generated.operators import mutations_of
 from tests.methods.mutants.generated.reach import SOURCES, probed, reach_of
 from tests.methods.mutants.generated.sandbox import WorkerError, map_in_workers
 from tests.methods.mutants.generated.trial import Trial, file_of
-from tests.methods.mutants.targets import ROOT
 
 
 def parse_arguments():

@@ -8,8 +8,8 @@ import marshal
 from importlib.util import MAGIC_NUMBER, cache_from_source
 from pathlib import Path
 
+from tests.layout import ROOT
 from tests.methods.mutants.generated.operators import FUNCTIONS
-from tests.methods.mutants.targets import ROOT
 
 #: All processes of a sandbox map this file, so a killed server loses no record. A probe sets one byte of it.
 PROBES_PATH = "/dev/shm/probes"

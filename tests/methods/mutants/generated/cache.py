@@ -3,7 +3,7 @@
 import hashlib
 import pickle
 
-from tests.methods.mutants.targets import ROOT
+from tests.layout import ROOT
 
 CACHE = ROOT / ".cache" / "mutate"
 

@@ -5,8 +5,8 @@ from mypy.erasetype import remove_instance_last_known_values
 from mypy.options import Options
 from mypy.server.subexpr import get_subexpressions
 
+from tests.layout import ROOT
 from tests.methods.mutants.generated import cache
-from tests.methods.mutants.targets import ROOT
 
 VALUE_TYPES = (types.Instance, types.UnionType, types.TupleType)
 

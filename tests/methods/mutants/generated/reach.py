@@ -3,10 +3,10 @@
 import sys
 from typing import NamedTuple
 
+from tests.layout import ROOT
 from tests.methods.mutants.generated import cache
 from tests.methods.mutants.generated.bytecode import PROBES_PER_FILE, as_file, with_probes
 from tests.methods.mutants.generated.sandbox import map_in_workers
-from tests.methods.mutants.targets import ROOT
 from tests.support.tiers.table import TEST, possible_in
 
 SOURCES = sorted(str(path.relative_to(ROOT)) for path in (ROOT / "znoded").rglob("*.py"))

@@ -14,8 +14,8 @@ from contextlib import ExitStack, contextmanager
 from pathlib import Path
 from queue import SimpleQueue
 
+from tests.layout import ROOT
 from tests.methods.mutants.generated.bytecode import compiled_path
-from tests.methods.mutants.targets import ROOT
 
 
 class WorkerError(Exception):

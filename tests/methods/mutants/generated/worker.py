@@ -17,10 +17,10 @@ from multiprocessing.connection import Connection
 import psutil
 import pytest
 
+from tests.layout import ROOT
 from tests.methods.mutants.generated.bytecode import PROBES_PATH, PROBES_PER_FILE, as_file, compiled_path, with_mutation
 from tests.methods.mutants.generated.reach import SOURCES, Reach
 from tests.methods.mutants.planting import functions_by_file, named_code, replace_code
-from tests.methods.mutants.targets import ROOT
 
 PYTEST = ["--tier=test", "--assert=plain", "--tb=short", "--quiet", "-p", "no:cacheprovider"]
 RECORD_TIMEOUT_S = 300

@@ -8,10 +8,10 @@ from dataclasses import replace
 
 import pytest
 
-from tests.methods.mutants.core import MUTANTS
+from tests.layout import ROOT
 from tests.methods.mutants.mutant import Mutant
 from tests.methods.mutants.planting import planted
-from tests.methods.mutants.targets import CORE, ROOT
+from tests.methods.mutants.raft.core import CORE, MUTANTS
 from tests.zab_raft.core import history, safety
 from tests.zab_raft.core.cell import Cell, describe
 from tests.zab_raft.core.explore import starts

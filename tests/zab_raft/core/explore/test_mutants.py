@@ -3,7 +3,8 @@
 import pytest
 
 from tests.methods.mutants.planting import planted
-from tests.methods.mutants.targets import CORE, TARGETS
+from tests.methods.mutants.raft.core import CORE
+from tests.methods.mutants.targets import TARGETS
 from tests.zab_raft.core.explore.search import Counterexample, Explorer, SearchFailed
 from tests.zab_raft.core.explore.searches import SMALL
 

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from tests.methods.mutants.mutant import Mutant
+from tests.methods.mutants.mutant import Mutant, Target
 
 MUTANTS = [
     Mutant(
@@ -76,4 +76,21 @@ ACKNOWLEDGED = [
         "self._until_s = None, inf",
     ),
     Mutant("applied-change-is-forgotten", "replica/startup/startup.py", "recovery.learn_commit(standing.at)", "pass"),
+]
+
+TARGETS = [
+    Target(
+        "znoded/zab_raft/storage",
+        MUTANTS,
+        [
+            "tests/zab_raft/storage/test_sync_note.py",
+            "tests/zab_raft/storage/test_raft_log.py",
+            "tests/zab_raft/storage/test_segment.py",
+            "tests/zab_raft/storage/test_files.py",
+            "tests/zab_raft/storage/test_log.py",
+            "tests/zab_raft/storage/test_log_thread.py",
+            "tests/faults/crash/test_faults.py",
+        ],
+    ),
+    Target("znoded/zab_raft", ACKNOWLEDGED, ["tests/methods/simulation/test_durability.py"]),
 ]

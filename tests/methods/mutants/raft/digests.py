@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from tests.methods.mutants.mutant import Mutant
+from tests.methods.mutants.mutant import Mutant, Target
 
 ROUNDS = "zab_raft/replica/recovery/digests.py"
 
@@ -44,3 +44,5 @@ MUTANTS = [
     Mutant("alarm-is-not-proposed-again", "server/monitors/alarms.py", "RETRY_S, self._store", "RETRY_S, lambda: None"),
     Mutant("cleared-alarm-comes-back", "daemon/front_end.py", "self.alarms.forget_stored()", "pass"),
 ]
+
+TARGETS = [Target("znoded", MUTANTS, ["tests/proxy/test_digest.py", "tests/methods/simulation/test_divergence.py"])]

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from tests.methods.mutants.mutant import Mutant
+from tests.methods.mutants.mutant import Mutant, Target
 
 MUTANTS = [
     Mutant(
@@ -68,4 +68,17 @@ MUTANTS = [
         "partner-outlasts-a-third-leader", "membership/standing.py", "if stored and stored.pair_term and", "if 0 and"
     ),
     Mutant("partner-outlasts-its-term", "membership/standing.py", " or floor > LogEnd(self.pair_term + 1, 0)", ""),
+]
+
+TARGETS = [
+    Target(
+        "znoded/zab_raft",
+        MUTANTS,
+        [
+            "tests/zab_raft/peers/test_gate.py",
+            "tests/zab_raft/peers/test_bootstrap.py",
+            "tests/zab_raft/membership/test_standing.py",
+            "tests/zab_raft/replica/test_bindings.py",
+        ],
+    )
 ]

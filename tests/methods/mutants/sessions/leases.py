@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from tests.methods.mutants.mutant import Mutant
+from tests.methods.mutants.mutant import Mutant, Target
 
 LEASES = "server/sessions/leases.py"
 EXPIRY = "server/sessions/expiry.py"
@@ -87,4 +87,30 @@ UNSERVED = [
     Mutant("lagging-server-proposes-attaches", RESUMES, "return False  #", "pass  #"),
     Mutant("old-requests-are-heard", PIPELINE, "not (confirmed or was_held)", "not confirmed"),
     Mutant("refused-keep-alive-is-heard", "api/sessions.py", "await backend.read_barrier(lane)", "pass"),
+]
+
+TARGETS = [
+    Target(
+        "znoded",
+        MUTANTS,
+        [
+            "tests/server/test_handshake.py",
+            "tests/server/sessions/test_live.py",
+            "tests/server/sessions/test_leases.py",
+            "tests/server/sessions/test_lease_timing.py",
+            "tests/server/sessions/test_outages.py",
+            "tests/server/sessions/test_reconnect_storm.py",
+            "tests/server/sessions/test_unread_sockets.py",
+            "tests/api/test_pending_expiry.py",
+            "tests/proxy/test_proposals.py",
+            "tests/proxy/test_report_link.py",
+        ],
+    ),
+    Target("znoded", STORMS, ["tests/methods/simulation/test_storms.py"]),
+    Target("znoded", UNSERVED, ["tests/methods/simulation/test_unserved.py"]),
+    Target(
+        "znoded",
+        SIMULATED,
+        ["tests/methods/simulation/test_outages.py", "tests/methods/simulation/test_connected.py"],
+    ),
 ]

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from tests.methods.mutants.mutant import Mutant
+from tests.methods.mutants.mutant import Mutant, Target
 
 _SEND, _RECEIVE, _METER = "peers/snapshot_send.py", "peers/snapshot_receive.py", "replica/fitness/meter.py"
 
@@ -65,4 +65,17 @@ MUTANTS = [
     Mutant("verification-has-no-steps", "storage/checkpoint.py", "        self._on_read()\n", ""),
     Mutant("log-fills-the-disk", "replica/loop/log_writer.py", "min(usable_bytes, ", "max(usable_bytes, "),
     Mutant("log-is-kept-for-an-idle-member", "core/leadership.py", "progress.idle_ticks += 1", "pass"),
+]
+
+TARGETS = [
+    Target("znoded/zab_raft", SIMULATED, ["tests/methods/simulation/test_catch_up.py"]),
+    Target(
+        "znoded/zab_raft",
+        MUTANTS,
+        [
+            "tests/zab_raft/storage/test_log_reader.py",
+            "tests/zab_raft/replica/checkpoints/test_snapshots.py",
+            "tests/zab_raft/peers/test_snapshots.py",
+        ],
+    ),
 ]

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from tests.methods.mutants.mutant import Mutant
+from tests.methods.mutants.mutant import Mutant, Target
 
 REPLACER = "replica/members/replacement.py"
 
@@ -27,35 +27,6 @@ MUTANTS = [
     Mutant(
         "voters-id-is-free", "replica/members/bindings.py", "raft_id in node.configuration.all_voters if", "False if"
     ),
-]
-LOST_FILES = [
-    Mutant("lost-files-take-writes", "replica/replica.py", "can_append and running.is_durable", "can_append"),
-    Mutant("lost-files-end-no-session", "replica/replica.py", "can_append and not running.is_durable", "False"),
-    Mutant("lost-voters-count", "replica/fitness/ranking.py", "reports.keys() - lost", "set(reports)"),
-    Mutant(
-        "truncated-segment-is-whole", "storage/log.py", "os.fstat(file.fileno()).st_size < segment.size_bytes or ", ""
-    ),
-    Mutant("older-segment-is-whole", "storage/log.py", "(self.checked_offset, self.newest_offset)", "()"),
-    Mutant(
-        "older-checkpoint-is-whole",
-        "storage/checkpoint.py",
-        "self._position(transaction) in self._own_positions",
-        "True",
-    ),
-    Mutant(
-        "overwritten-segment-gets-records",
-        "storage/log.py",
-        "if self._written.has_salt(self._descriptor, self._written.newest_offset):",
-        "if True:",
-    ),
-    Mutant("foreign-files-are-written", "storage/held_files.py", "_NOWHERE if self.is_taken(path) else ", ""),
-    Mutant(
-        "lost-segment-ends-with-the-next",
-        "storage/log.py",
-        "return segment.last_index > checkpoint_index",
-        "return segment is self._current",
-    ),
-    Mutant("truncated-spare-is-used", "storage/log.py", "status.st_size >= self._spare_bytes", "self._spare_bytes"),
 ]
 NEW_MACHINES = [
     Mutant("new-address-needs-no-silence", REPLACER, "elif self._is_silent(raft_id):", "else:"),
@@ -86,4 +57,18 @@ SIMULATED = [
         "other.raft_id:\n            is_predecessor",
     ),
     Mutant("old-files-are-deleted", "replica/recovery/rejoin.py", "os.rename(source, target)", "os.remove(source)"),
+]
+
+TARGETS = [
+    Target(
+        "znoded/zab_raft",
+        MUTANTS,
+        ["tests/zab_raft/replica/recovery/test_replacement.py", "tests/zab_raft/peers/test_peers.py"],
+    ),
+    Target(
+        "znoded/zab_raft",
+        NEW_MACHINES,
+        ["tests/zab_raft/membership/test_new_address.py", "tests/methods/simulation/test_new_machines.py"],
+    ),
+    Target("znoded/zab_raft", SIMULATED, ["tests/methods/simulation/test_lost_data.py"]),
 ]

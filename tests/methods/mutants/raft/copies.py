@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from tests.methods.mutants.mutant import Mutant
+from tests.methods.mutants.mutant import Mutant, Target
 
 RAFT, GUARD = "core/raft.py", "replica/members/rollbacks.py"
 
@@ -20,4 +20,12 @@ MUTANTS = [
     Mutant("conflict-raises-no-alarm", GUARD, "if leads and not", "if False and not"),
     Mutant("conflict-is-forgotten", GUARD, "before if is_forgotten else 0", "0"),
     Mutant("repeated-term-passes", "replica/members/tracker.py", "checksum=crc32(command)", "checksum=0"),
+]
+
+TARGETS = [
+    Target(
+        "znoded/zab_raft",
+        MUTANTS,
+        ["tests/zab_raft/peers/test_copies.py", "tests/zab_raft/replica/recovery/test_rollbacks.py"],
+    )
 ]

@@ -2,7 +2,8 @@
 
 from __future__ import annotations
 
-from tests.methods.mutants.mutant import Mutant
+from tests.layout import ROOT
+from tests.methods.mutants.mutant import Mutant, Target
 
 MUTANTS = [
     Mutant(
@@ -563,3 +564,8 @@ MUTANTS = [
         "            raise\n",
     ),
 ]
+
+_TESTS = sorted(str(each.relative_to(ROOT)) for each in ROOT.glob("tests/zab_raft/core/test_*.py"))
+#: The simulator runs last, as it takes longer than all the other tests together.
+CORE = Target("znoded/zab_raft/core", MUTANTS, sorted(_TESTS, key=lambda path: "simulation" in path))
+TARGETS = [CORE]

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from tests.methods.mutants.mutant import Mutant
+from tests.methods.mutants.mutant import Mutant, Target
 
 METER = "zab_raft/replica/fitness/meter.py"
 LANES = "zab_raft/peers/lanes.py"
@@ -10,12 +10,6 @@ LIVENESS = "zab_raft/peers/liveness.py"
 HOST_NAMES = "zab_raft/peers/host_names.py"
 RAFT = "zab_raft/core/raft.py"
 
-TESTS = [
-    "tests/zab_raft/core/test_slow_disks.py",
-    "tests/zab_raft/peers/test_liveness.py",
-    "tests/zab_raft/peers/test_host_names.py",
-    "tests/zab_raft/peers/test_slow_peers.py",
-]
 
 MUTANTS = [
     Mutant("silent-incoming-connection-stays", LIVENESS, "self._silent_checks + 1 if", "0 if"),
@@ -34,4 +28,18 @@ SIMULATED = [
     Mutant("link-without-receipts-stays", LANES, "if self._overtaking.is_dead:", "if False:"),
     Mutant("late-vote-is-lost", RAFT, "Tally(pre_vote=True, election=election)", "Tally(pre_vote=True)"),
     Mutant("elections-do-not-back-off", "zab_raft/core/pace.py", "LATENCY_FACTOR * min(ticks, limit_ticks)", "0"),
+]
+
+TARGETS = [
+    Target(
+        "znoded",
+        MUTANTS,
+        [
+            "tests/zab_raft/core/test_slow_disks.py",
+            "tests/zab_raft/peers/test_liveness.py",
+            "tests/zab_raft/peers/test_host_names.py",
+            "tests/zab_raft/peers/test_slow_peers.py",
+        ],
+    ),
+    Target("znoded", SIMULATED, ["tests/methods/simulation/test_timeouts.py"]),
 ]

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from tests.methods.mutants.mutant import Mutant
+from tests.methods.mutants.mutant import Mutant, Target
 
 MUTANTS = [
     Mutant("checkpoint-is-sent-unverified", "storage/checkpoint.py", "verify_tables(source)", "pass"),
@@ -32,4 +32,16 @@ MUTANTS = [
     Mutant("stall-is-not-noticed", "replica/fitness/meter.py", "= is_stuck, committed", "= False, committed"),
     Mutant("stalled-follower-is-counted-on", "membership/changes.py", "if progress.is_stalled:", "if False:"),
     Mutant("noted-conflict-rejoins", "replica/startup/decision.py", ": Action.REFUSE_CONFLICT", ": Action.REJOIN"),
+]
+
+TARGETS = [
+    Target(
+        "znoded/zab_raft",
+        MUTANTS,
+        [
+            "tests/zab_raft/storage/test_verify.py",
+            "tests/zab_raft/storage/test_salvage.py",
+            "tests/zab_raft/replica/recovery/test_repair.py",
+        ],
+    )
 ]

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from tests.methods.mutants.mutant import Mutant
+from tests.methods.mutants.mutant import Mutant, Target
 
 MUTANTS = [
     Mutant(
@@ -36,12 +36,6 @@ WAYS_IN = [
     Mutant("private-socket-is-no-protection", "access/requirements.py", "False in closed", "False"),
     Mutant("any-password-opens-the-image", "access/viewer.py", "scheme_of(scheme).is_verified", "True"),
 ]
-WAYS_IN_TESTS = [
-    "tests/access/test_requirements.py",
-    "tests/proxy/test_settings.py",
-    "tests/config/test_proxy_settings.py",
-    "tests/admin/listener/test_gate.py",
-]
 #: The login of a profile reaches another cluster.
 PROFILES = [
     Mutant("password-goes-to-another-cluster", "connection/choice.py", "if lends_login and not", "if False and not"),
@@ -54,4 +48,23 @@ REMOVED_CAS = [
     Mutant("cut-off-ca-file-closes-connections", "contexts.py", "None if is_cut_off else ", ""),
     Mutant("wrong-ca-file-costs-the-quorum", "removed_cas.py", "if is_between_servers else", "if False else"),
 ]
-TESTS = ["tests/access/test_logins.py", "tests/access/test_sasl.py", "tests/access/test_operator.py"]
+
+TARGETS = [
+    Target(
+        "znoded/access",
+        MUTANTS,
+        ["tests/access/test_logins.py", "tests/access/test_sasl.py", "tests/access/test_operator.py"],
+    ),
+    Target(
+        "znoded",
+        WAYS_IN,
+        [
+            "tests/access/test_requirements.py",
+            "tests/proxy/test_settings.py",
+            "tests/config/test_proxy_settings.py",
+            "tests/admin/listener/test_gate.py",
+        ],
+    ),
+    Target("znoded/net/tls", REMOVED_CAS, ["tests/net/tls/test_removed_cas.py"]),
+    Target("znoded/cli", PROFILES, ["tests/cli/connection/test_discovery.py"]),
+]

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from tests.methods.mutants.mutant import Mutant
+from tests.methods.mutants.mutant import Mutant, Target
 
 FITNESS, METER, RANKING = (f"zab_raft/replica/fitness/{name}.py" for name in ("fitness", "meter", "ranking"))
 BACKPRESSURE = "zab_raft/replica/loop/backpressure.py"
@@ -76,3 +76,8 @@ SIMULATED = {
         Mutant("checkpoint-passes-the-log", "zab_raft/storage/checkpointer.py", "increment.logged.", "succeed(True)."),
     ],
 }
+
+TARGETS = [
+    Target("znoded", MUTANTS, ["tests/zab_raft/replica/fitness", "tests/zab_raft/replica/loop/test_apply_ahead.py"]),
+    *(Target("znoded", mutants, [SCRIPTS + name]) for name, mutants in SIMULATED.items()),
+]

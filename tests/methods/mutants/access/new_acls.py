@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from tests.methods.mutants.mutant import Mutant
+from tests.methods.mutants.mutant import Mutant, Target
 
 RULE = "common/acl_rule.py"
 MUTANTS = [
@@ -18,11 +18,18 @@ MUTANTS = [
     Mutant("undo-exposes-an-old-value", "cli/subtree/undo_plan.py", "has_no_other_readers(now.acl, old.acl)", "True"),
     Mutant("load-writes-before-it-protects", "cli/znodes/load.py", "*closing, *writes", "*writes, *closing"),
 ]
-TESTS = [
-    "tests/tree/test_inheritance.py",
-    "tests/cli/subtree/test_new_acls.py",
-    "tests/cli/subtree/test_roles_of_copies.py",
-    "tests/cli/subtree/test_protected_values.py",
-    "tests/cli/subtree/test_undo.py",
-    "tests/cli/znodes/test_load.py",
+
+TARGETS = [
+    Target(
+        "znoded",
+        MUTANTS,
+        [
+            "tests/tree/test_inheritance.py",
+            "tests/cli/subtree/test_new_acls.py",
+            "tests/cli/subtree/test_roles_of_copies.py",
+            "tests/cli/subtree/test_protected_values.py",
+            "tests/cli/subtree/test_undo.py",
+            "tests/cli/znodes/test_load.py",
+        ],
+    )
 ]

@@ -1,0 +1,1 @@
+"""Mutants of access: logins, ACLs, and who may use a new znode."""

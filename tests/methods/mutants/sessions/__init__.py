@@ -1,0 +1,1 @@
+"""Mutants of sessions: their expiry, and the order of their writes."""

@@ -1,0 +1,1 @@
+"""Mutants of storage: the log, the checkpoint and their repair."""
