@@ -86,6 +86,8 @@ def test_no_failover_begins_without_redundancy_or_with_a_probes_option(scripted,
     for report, named in (cluster(m3=LEARNER), [2, 3]), (cluster(5, m4=DOWN, m5=LEARNER | DOWN), [4]):
         scripted.routes["/cluster"] = report
         assert numbers(run().err) == named
+    scripted.routes["/cluster"] = joining
+    assert "membership change is in progress; retry" in run().err
     assert scripted.server.sent(TRANSFER) == scripted.server.sent(Op.CREATE) == []
 
 

@@ -230,7 +230,7 @@ class SubtreeCommands(Chrooted):
             "../in-not": "link out",
             "..": "link out",
             ".git/config": "into .git",
-            ".": "contains it",
+            ".": "contains it; nothing was changed; --exclude",
             "link": "Too many",
         }
         for target, cause in causes.items():
@@ -238,8 +238,9 @@ class SubtreeCommands(Chrooted):
             assert cause in znoded.fails("apply", "/a", source)
             link.unlink()
         os.mkfifo(link)
-        assert "neither a file nor a directory" in znoded.fails("apply", "/a", source)
-        assert "control characters" in znoded.fails("apply", "/a", write_files(tmp_path / "names", {"a\nb": b""}))
+        assert "nor a directory; nothing was changed; --exclude" in znoded.fails("apply", "/a", source)
+        error = znoded.fails("apply", "/a", write_files(tmp_path / "names", {"a\nb": b""}))
+        assert "control characters and emoji; nothing was changed; rename it" in error
         link.unlink()
         link.symlink_to("d")
         (tmp_path / "current").symlink_to("in")

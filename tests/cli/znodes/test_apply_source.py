@@ -172,13 +172,15 @@ def test_a_directory_that_was_replaced_is_a_gap_until_that_is_committed(reposito
 def test_a_submodule_at_another_commit_is_a_gap(clone, tracked):
     git(clone, "submodule", "update", "--init", "--recursive")
     git(clone / "conf/shared lib", "checkout", "HEAD~")
-    assert list(read(clone, tracked).gaps) == ["/conf/shared lib"]
+    gaps = read(clone, tracked).gaps
+    assert list(gaps) == ["/conf/shared lib"]
+    assert "run `git submodule update`, or commit" in gaps["/conf/shared lib"]
     assert not read(commit(clone, {}), tracked).gaps
 
 
 def test_a_checkout_is_a_gap_during_a_rebase(repository):
     git(commit(repository, {"later": b""}), "rebase", "--exec", "false", "--root", check=False)
-    assert list(read(repository).gaps) == ["/"]
+    assert read(repository).gaps == {"/": "git has not finished a rebase: continue or abort it"}
     git(repository, "rebase", "--abort")
     assert not read(repository).gaps
 
@@ -186,7 +188,7 @@ def test_a_checkout_is_a_gap_during_a_rebase(repository):
 @pytest.mark.parametrize("reference", ["", "1" * 40])
 def test_a_checkout_whose_branch_is_damaged_is_a_gap(repository, reference):
     next((repository / ".git/refs/heads").iterdir()).write_text(reference)
-    assert list(read(repository / "conf").gaps) == ["/"]
+    assert read(repository / "conf").gaps == {"/": "git has not finished the checkout: check out a branch"}
 
 
 def test_a_failed_checkout_has_gaps_until_its_files_are_restored(repository, tmp_path):
@@ -239,6 +241,7 @@ def test_a_link_that_is_checked_out_as_text_is_a_gap_until_it_is_replaced(tmp_pa
     git(tmp_path, "clone", "-c", "core.symlinks=false", commit(origin, {"text": b"eu"}), flat := tmp_path / "flat")
     source = read(flat, tracked)
     assert (list(source.gaps), values(source)) == (["/current"], {"/eu/db": b"1", "/text": b"eu"})
+    assert "core.symlinks=true" in source.gaps["/current"]
     assert values(read(write_files(flat, {"current": b"a copy"}), tracked))["/current"] == b"a copy"
 
 
@@ -553,7 +556,7 @@ class TestCommand(Chrooted):
     def test_a_temporary_dump_prunes_nothing(self, znoded, client):
         client.create("/a/other/child", makepath=True)
         dump = Path(temporary_dump("undo", "/a", [(Znode("/a/saved", EMPTY_STAT, b"1"), False)]))
-        assert "/a (a partial dump)" in znoded.fails("apply", "/a", dump, "--prune")
+        assert "/a (a partial dump: if a command saved it, run" in znoded.fails("apply", "/a", dump, "--prune")
         znoded.ok("apply", "/a", dump, "--assume-complete")
         assert set(state(client, "/a")) == {"", "/other", "/other/child", "/saved"}
 
@@ -564,7 +567,8 @@ class TestCommand(Chrooted):
         for options, status in ([], 1), (["--prune"], 1), (["-n"], 1), (["-n", "--exit-code"], 2):
             done = znoded(*command, *options)
             assert (done.status, done.out, state(client, "/a")) == (status, "", was)
-            assert "/a/top (a Git LFS pointer: run `git lfs pull`), /a/conf/shared lib (not checked out)" in done.err
+            assert "/a/top (a Git LFS pointer: run `git lfs pull`), /a/conf/shared lib (a submodule is" in done.err
+            assert "not checked out: run `git submodule update --init --recursive`)" in done.err
         znoded.ok(*command, "--prune", "--exclude=top", "--exclude=shared lib")
         del was["/conf/stale"]
         assert state(client, "/a") == was | {"/conf/eu/db": (b"new", was["/conf/eu/db"][1])}
@@ -601,8 +605,8 @@ class TestCommand(Chrooted):
         (tmp_path / "link").symlink_to(".env")
         commit(tmp_path, {".gitignore": b".env\nbuild/\n", ".env": b"secret", "build/made": b"", "host": b"1"})
         write_files(tmp_path, {"untracked": b"", "host": b"2"})
-        for options in [], ["--tracked"]:
-            assert "/a/link (a link to what git" in znoded.fails("apply", "/a", tmp_path, *options)
+        for options, advice in ([], "ignores: replace it"), (["--tracked"], "does not track: run `git add`"):
+            assert f"/a/link (a link to what git {advice}" in znoded.fails("apply", "/a", tmp_path, *options)
         assert "secret" not in znoded.ok("apply", "/a", tmp_path, "--tracked", "--exclude=link")
         assert (sorted(client.get_children("/a")), client.get("/a/host")[0]) == ([".gitignore", "host"], b"2")
         for options in ["-n"], ["-n", "--json"], [], ["--json"]:
@@ -649,6 +653,7 @@ class TestCommand(Chrooted):
 def test_the_unfinished_file_of_a_dump_is_a_gap(tmp_path):
     source = read(write_files(tmp_path, {"a/.znoded-dump.partial": b"half", "a/whole": b"1"}))
     assert (list(source.gaps), values(source)) == (["/a/.znoded-dump.partial"], {"/a/whole": b"1"})
+    assert source.gaps["/a/.znoded-dump.partial"].endswith("repeat it")
 
 
 @pytest.mark.tier("servers")

@@ -44,7 +44,7 @@ def test_each_limit_counts_what_links_repeat(tmp_path, monkeypatch, limit, enoug
     monkeypatch.setattr(source_directory, limit, enough)
     assert len(read(tmp_path).entries) == 7
     monkeypatch.setattr(source_directory, limit, enough - 1)
-    with pytest.raises(Refusal, match=f"{tmp_path}/d/b " if "VALUE" in limit else f" {enough - 1} "):
+    with pytest.raises(Refusal, match=f"{tmp_path}/d/b .*--exclude" if "VALUE" in limit else f" {enough - 1} "):
         read(tmp_path)
 
 

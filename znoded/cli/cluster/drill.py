@@ -220,7 +220,7 @@ def _require_redundancy(view: ClusterView) -> MemberView:
     if view.leader is None:
         raise click.ClickException(f"refusing the drill: {why_unavailable(view)}")
     if view.is_changing:
-        raise click.ClickException("refusing the drill: a membership change is in progress")
+        raise click.ClickException("refusing the drill: a membership change is in progress; retry after it")
     if view.spare_voters < 1:
         causes = [f"{member.name}: {member.problem}" for member in voters if member.problem]
         cause = "; ".join(causes) or f"it has {counted(len(voters), 'voter')} and needs 3"

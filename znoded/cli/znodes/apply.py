@@ -204,7 +204,7 @@ def _read_dump(source: str, root: str, exclusions: Exclusions, is_undo: bool) ->
     found = dict.fromkeys(["", *dump.implied]) | {each.path: each for each in dump.entries if not each.is_ephemeral}
     gaps = dict.fromkeys(dump.denied, "left out by dump --skip-denied")
     if dump.is_partial:
-        gaps[""] = "a partial dump"
+        gaps[""] = "a partial dump: if a command saved it, run the command that was printed with it"
     return Source(at_root(found), at_root(gaps), dump=dump)
 
 

@@ -16,10 +16,13 @@ from znoded.common.input_files import read_text
 
 GIT = ".git"
 GITMODULES = ".gitmodules"
-NOT_CHECKED_OUT = "not checked out"
+NOT_CHECKED_OUT = "git tracks it: check it out, or run `git rm`"
 UNCOMMITTED = "git's HEAD has it: check it out, or commit its deletion"
 CONFLICT = "a merge conflict: resolve it, and run `git add` or `git rm`"
-_UNKNOWN_HEAD = "git has not finished the checkout"
+_UNKNOWN_HEAD = "git has not finished the checkout: check out a branch"
+_REBASING = "git has not finished a rebase: continue or abort it"
+_MISSING_SUBMODULE = "a submodule is not checked out: run `git submodule update --init --recursive`"
+_MOVED_SUBMODULE = "a submodule is not at its committed revision: run `git submodule update`, or commit the new one"
 #: A .git directory with none of these has neither files nor patterns.
 _REPOSITORY_NAMES = {"objects", "index", "info", "commondir"}
 _SUBMODULE_MODE, _LINK_MODE = "160000", "120000"
@@ -124,7 +127,7 @@ class Checkout:
             return "encrypted: run `git-crypt unlock`"
         digest = hashlib.sha1 if len(blob) == 40 else hashlib.sha256
         if mode == _LINK_MODE and digest(b"blob %d\0%b" % (len(content), content)).hexdigest() == blob:
-            return "a link that git checked out as a text file"
+            return "a link that git checked out as a text file: clone with `-c core.symlinks=true`"
         return "a Git LFS pointer: run `git lfs pull`" if _LFS_POINTER.fullmatch(content) else None
 
     def _read_head(self, git: _Git) -> _Files:
@@ -138,9 +141,9 @@ class Checkout:
         if not head and git.has_commits():
             self.incomplete[git.part] = _UNKNOWN_HEAD
         elif git.is_rebasing():
-            self.incomplete[git.part] = "git has not finished a rebase"
+            self.incomplete[git.part] = _REBASING
         elif self._submodule_commits.get(git.root, head) != head:
-            self.incomplete[git.part] = "a submodule that is not at its committed revision"
+            self.incomplete[git.part] = _MOVED_SUBMODULE
         return committed
 
     def _add_files(self, committed: _Files, tracked: _Files) -> None:
@@ -160,7 +163,7 @@ class Checkout:
                 if self._tracked_only:  # otherwise the reader visits it, unless it is excluded
                     self.visit(file)
                 if not _is_work_tree(file):
-                    self.incomplete[file] = NOT_CHECKED_OUT
+                    self.incomplete[file] = _MISSING_SUBMODULE
 
     def _read_ignored(self, git: _Git, tracked: Set[str]) -> None:
         """Add what git ignores in its part of the work tree. Raises Refusal if that is unknown, or OSError."""
@@ -183,10 +186,10 @@ class Checkout:
             self.ignored |= set() if git.paths("ls-files", "--others", "--exclude-standard") else {git.part}
 
     def _add_submodule(self, directory: str) -> None:
-        self._add(self.expected, directory, NOT_CHECKED_OUT)
+        self._add(self.expected, directory, _MISSING_SUBMODULE)
         with suppress(OSError):
             if set(os.listdir(directory)) <= {GIT}:
-                self.incomplete[directory] = NOT_CHECKED_OUT
+                self.incomplete[directory] = _MISSING_SUBMODULE
 
     def _add(self, names: _Names, file: str, reason: str) -> None:
         """Add a file and the directories above it to `names`."""

@@ -149,20 +149,20 @@ class _Reader:
             self._resolved[visit.file] = self._resolve(visit.file, shown)
         real, status = self._resolved[visit.file]
         if real in visit.ancestors:
-            raise Refusal(f"{shown} is a link to a directory that contains it")
+            raise Refusal(f"{shown} is a link to a directory that contains it", "--exclude leaves it out")
         if (real != visit.file or not stat.S_ISDIR(status.st_mode)) and self._checkout.is_directory(visit.file):
             self._gaps[path] = UNCOMMITTED
         if real != visit.file and self._checkout.is_within_ignored(real):
-            self._gaps[path] = "a link to what git ignores"
+            self._gaps[path] = "a link to what git ignores: replace it with a copy"
             self._ignored.append(path)
         elif self._tracked_only and visit.path and not self._checkout.is_tracked(real):
-            self._gaps[path] = "a link to what git does not track"
+            self._gaps[path] = "a link to what git does not track: run `git add` on its target"
         elif stat.S_ISDIR(status.st_mode):
             self._add_directory(visit, path, real)
         elif not stat.S_ISREG(status.st_mode):
-            raise Refusal(f"{shown} is neither a file nor a directory")
+            raise Refusal(f"{shown} is neither a file nor a directory", "--exclude leaves it out")
         elif status.st_size > MAX_VALUE_BYTES:
-            raise Refusal(f"{shown} is too large for a znode")
+            raise Refusal(f"{shown} is too large for a znode", "--exclude leaves it out")
         else:
             self._add_file(visit, path, real, status)
 
@@ -170,7 +170,8 @@ class _Reader:
         """Return a file's real path and status. Raises Refusal for a bad znode name or a link out of the directory."""
         status = os.stat(file)
         if file != self._top and not check_name(os.path.basename(file).encode(errors="surrogatepass")):
-            raise Refusal(f"{shown}: the name of a znode must be UTF-8 without control characters and emoji")
+            reason = f"{shown}: the name of a znode must be UTF-8 without control characters and emoji"
+            raise Refusal(reason, "rename it, or leave it out with --exclude")
         if os.name == "posix" and not os.path.islink(file):  # Windows also has junctions
             return file, status
         real = Path(os.path.realpath(file, strict=True))
@@ -220,7 +221,7 @@ class _Reader:
         self._missing |= {os.path.join(directory, name): expected[name] for name in expected.keys() - names}
         names.update(expected)
         if PARTIAL in names:
-            self._missing[os.path.join(directory, PARTIAL)] = "a dump into this directory has not finished"
+            self._missing[os.path.join(directory, PARTIAL)] = "a dump into this directory has not finished: repeat it"
         files = {name: os.path.join(directory, name) for name in sorted(names - {GIT})}
         self._links.update(filter(os.path.islink, files.values()))
         files = self._volume_files(directory, files) if MOUNT_LINK in files else files
