@@ -27,19 +27,24 @@ nav:
   - Start:
       - index.md
       - start/tutorial.md
-      - start/concepts.md
       - start/comparison.md
       - start/platforms.md
+      - start/concepts.md
   - Develop:
-      - develop/fencing.md
-      - develop/shards.md
-      - develop/whole-service.md
-      - develop/java.md
-      - develop/sessions.md
-      - develop/service-discovery.md
-      - develop/history.md
-      - develop/testing.md
       - develop/usage-policy.md
+      - develop/sessions.md
+      - develop/fencing.md
+      - In Python:
+          - develop/locks.md
+          - develop/shards.md
+          - develop/configuration.md
+          - develop/service-discovery.md
+          - develop/testing.md
+      - In Java:
+          - develop/java.md
+      - Further reading:
+          - develop/whole-service.md
+          - develop/history.md
   - Migrate:
       - migrate/one-command.md
       - migrate/kafka-hbase-hadoop.md
@@ -93,11 +98,13 @@ nav:
           - reference/command-line.md
           - reference/http-api.md
           - reference/python.md
+          - reference/java.md
           - reference/public-api.md
           - reference/distributions.md
           - reference/sessions.md
           - reference/locks.md
           - reference/guards.md
+          - reference/discovery.md
           - reference/history.md
           - reference/testing.md
       - ZooKeeper:

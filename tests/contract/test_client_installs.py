@@ -93,8 +93,13 @@ def test_the_examples_run_against_a_cluster_from_init_by_a_profile(alone, tmp_pa
         machine.run("for n in 1 2 3; do start prod/member-$n; done; soon znoded status --profile prod/admin.toml")
         machine.run("mkdir app && cp prod/{app.toml,app.crt,app.key,ca.crt} app")
         printed = ""
-        for page in "fencing", "service-discovery":
-            program = "\n".join(examples_of(f"develop/{page}.md"))
+        for pages in (
+            ["develop/locks.md", "reference/guards.md"],
+            ["reference/python.md"],
+            ["develop/service-discovery.md"],
+        ):
+            # A password login is not for this cluster.
+            program = "\n".join(block for page in pages for block in examples_of(page) if "user=" not in block)
             (tmp_path / "example.py").write_text(re.sub(r"127\.0\.0\.1:\d+", "app/app.toml", program))
             printed += machine.run(f"{alone.python} example.py")
     assert re.search(r"led in epoch \d+\n", printed)
@@ -113,7 +118,8 @@ def test_the_examples_of_the_discovery_page_run(alone):
 
 def test_the_examples_of_the_testing_page_pass(with_pytest):
     user = "def test_shared(zookeeper_hosts):\n    assert zookeeper_hosts\n"
-    done = run_pytest(with_pytest, "\n".join(["import pytest", *examples_of("develop/testing.md"), user]))
+    blocks = *examples_of("develop/testing.md"), *examples_of("reference/testing.md")
+    done = run_pytest(with_pytest, "\n".join(["import pytest", *blocks, user]))
     assert "3 passed" in done.stdout, done.stdout
 
 

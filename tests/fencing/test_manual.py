@@ -1,4 +1,4 @@
-"""The functions of docs/develop/fencing.md on real databases."""
+"""The functions of docs/reference/guards.md on real databases."""
 
 import ast
 import random
@@ -23,13 +23,13 @@ BALANCE = "SELECT balance FROM account"
 @pytest.fixture
 def page(database):
     """The page's functions by name, and the account that they use."""
-    text = (ROOT / "docs/develop/fencing.md").read_text()
+    text = (ROOT / "docs/reference/guards.md").read_text()
     if MYSQLD:
         text = text.replace("SESSION idle_transaction_timeout", "SESSION wait_timeout")
     module = ast.parse("".join(re.findall(r"```python\n(.*?)```", text, re.S)))
     module.body = [each for each in module.body if getattr(each, "name", "").startswith(("deposit", "connect"))]
     names = {"guard": guard, "StaleSnapshot": StaleSnapshot, "random": random, "time": time}
-    exec(compile(module, "fencing.md", "exec"), names)
+    exec(compile(module, "guards.md", "exec"), names)
     with closing(database.connect_plain()) as admin:
         execute(admin, "ALTER TABLE account ADD id VARCHAR(20) DEFAULT 'accounts/1'")
     return names

@@ -4,12 +4,14 @@ from __future__ import annotations
 
 import os
 import re
+import shlex
 import subprocess
 import sys
 from collections.abc import Mapping
 from pathlib import Path
 from textwrap import dedent
 
+from tests.cli.running import Znoded
 from tests.support.server_process import ROOT, ServerProcess
 
 ZNODED = 'znoded() { "$PYTHON" -c "import sys; from znoded.command import main; sys.exit(main())" "$@"; }\n'
@@ -21,6 +23,14 @@ def profile_of(member: ServerProcess, hosts: str = "") -> Path:
     path = member.directory / "profile.toml"
     path.write_text(f'hosts = "{hosts or member.address}"\ndata_dir = "{member.data_dir}"\n')
     return path
+
+
+def run_commands(page: str, hosts: str) -> None:
+    """Run the shell blocks of a page in this process. Each line must be a `znoded` command, and succeed."""
+    blocks = re.findall(r"^```sh\n(.*?)^```$", (ROOT / "docs" / page).read_text(), re.M | re.S)
+    for program, *arguments in map(shlex.split, "".join(blocks).splitlines()):
+        assert program == "znoded"
+        Znoded(hosts).ok(*arguments)
 
 
 class ShellBlocks:

@@ -15,6 +15,8 @@ from tests.systems.interop.programs import build
 #: Not ~/.m2, where the developer's own projects would find the module.
 REPOSITORY = CACHE / "repository"
 PAGE = ROOT / "docs/develop/java.md"
+#: Its code continues that of the page.
+REFERENCE = ROOT / "docs/reference/java.md"
 PROGRAM_OPTION = f"-Dznoded.program={sysconfig.get_path('scripts')}/znoded"
 DRIVERS = ("org.postgresql:postgresql:42.7.8", "org.mariadb.jdbc:mariadb-java-client:3.5.6")
 JUNIT = "org.junit.jupiter:junit-jupiter-api:5.13.4"
@@ -38,7 +40,9 @@ import static org.junit.jupiter.api.Assertions.*;
 import java.io.Closeable;
 import java.sql.*;
 import org.apache.curator.framework.*;
+import org.apache.curator.framework.recipes.cache.*;
 import org.apache.curator.retry.*;
+import org.apache.curator.x.discovery.*;
 import org.junit.jupiter.api.*;
 import org.junit.jupiter.api.extension.*;
 import znoded.*;
@@ -88,7 +92,9 @@ def _copy_module(directory):
 def run_users_project(parts, directory, curator_version):
     """Write a project with the page's dependency and code, and run `mvn test`. Return the report of FailoverTest."""
     (dependency,), (*blocks, test) = page_blocks("xml"), page_blocks("java")
-    own = f"org.apache.curator:curator-recipes:{curator_version}", JUNIT, *DRIVERS
+    blocks += page_blocks("java", REFERENCE)
+    curator = [f"org.apache.curator:curator-{part}:{curator_version}" for part in ("recipes", "x-discovery")]
+    own = *curator, JUNIT, *DRIVERS
     files = {
         "pom.xml": USERS_POM.format(dependency + "".join(DEPENDENCY.format(*each.split(":")) for each in own)),
         "src/main/java/Page.java": IMPORTS + PAGE_PROGRAM.replace("BLOCKS", "".join(blocks)),
@@ -106,8 +112,8 @@ def property_of(report, name):
     return report.find(f"properties/property[@name='{name}']").get("value")
 
 
-def page_blocks(language):
-    return re.findall(rf"```{language}\n(.*?)```", PAGE.read_text(), re.DOTALL)
+def page_blocks(language, page=PAGE):
+    return re.findall(rf"```{language}\n(.*?)```", page.read_text(), re.DOTALL)
 
 
 def _run_maven(parts, directory, *arguments):

@@ -108,7 +108,10 @@ def test_the_page_runs(users_report, database, client, znoded_server):
         execute(python, "DROP TABLE fencing_tokens")
         execute(python, "ALTER TABLE account ADD id INT DEFAULT 1")
         with Conversation([*java, "Page", znoded_server.hosts, jdbc_url(database)]) as page:
+            page.wait_for("^call 10.0.0.7$")
             page.wait_for("^the leader is host-1 ")
+            client.create("/app/config/workers", b"4", makepath=True)
+            page.wait_for("^changed /app/config/workers$")
             page.wait_for("^shard 63$")
             page.wait_for("^epoch ")
         assert 0 < guard.highest(python, "accounts/1") < int(page.heard[-1].split()[1])
