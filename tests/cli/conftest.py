@@ -3,7 +3,7 @@
 import pytest
 
 from tests.admin.harness import SUPER
-from tests.cli.in_memory import Network
+from tests.cli.in_memory import MemoryServers
 from tests.cli.running import connected
 from tests.cli.scene import Scene
 from tests.cli.scripted import Scripted
@@ -11,7 +11,7 @@ from tests.cli.scripted import Scripted
 
 @pytest.fixture
 def memory_network(tmp_path_factory, monkeypatch):
-    network = Network(tmp_path_factory.mktemp("network"))
+    network = MemoryServers(tmp_path_factory.mktemp("network"))
     network.install(monkeypatch)
     return network
 

@@ -370,7 +370,7 @@ def at_once(work):
     return future
 
 
-class Network:
+class MemoryServers:
     """The servers of one test, and their clock. Data directories and temporary files go into `directory`."""
 
     def __init__(self, directory):

@@ -6,7 +6,7 @@ from collections.abc import Iterator
 
 import pytest
 
-from tests.client.world import World
+from tests.client.testbed import ApiTestbed
 from tests.support.cluster_processes import CellProcesses
 from tests.support.server_process import ServerProcess, free_port
 
@@ -14,10 +14,10 @@ LIMITS = "[limits]\nsession_timeout_min_ms = 500\n"
 
 
 @pytest.fixture
-def world(request: pytest.FixtureRequest) -> Iterator[World]:
+def world(request: pytest.FixtureRequest) -> Iterator[ApiTestbed]:
     """Under asyncio and with multiplexing, unless the test is marked with `worlds`."""
     kind = getattr(request, "param", "asyncio")
-    with World("asyncio", multiplexes=False) if kind == "plain" else World(kind) as made:
+    with ApiTestbed("asyncio", multiplexes=False) if kind == "plain" else ApiTestbed(kind) as made:
         yield made
 
 

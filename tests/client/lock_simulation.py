@@ -37,7 +37,7 @@ from itertools import combinations
 from unittest.mock import patch
 
 from tests.client.loops import CANCELLED, LOOPS, UPTIME_S, Process, Task
-from tests.client.world import LATENCY_S, SILENCE, World, refusal
+from tests.client.testbed import LATENCY_S, SILENCE, ApiTestbed, refusal
 from tests.jute import factory
 from tests.server.harness import close
 from znoded.client import ApiError, Held, LockLost, Standing, Unavailable
@@ -232,7 +232,7 @@ class Application:
                 await self.io.sleep(1)
 
 
-class LockSimulation(World):
+class LockSimulation(ApiTestbed):
     """One run. `trace` is what happened in it."""
 
     command, application_class = "tests.client.lock_simulation", Application

@@ -18,7 +18,7 @@ from twisted.internet.ssl import optionsForClientTLS, trustRootFromCertificates
 from twisted.internet.testing import StringTransport
 
 from tests.client.loops import CANCELLED
-from tests.client.world import PRIVATE, worlds
+from tests.client.testbed import PRIVATE, worlds
 from tests.support.server_process import free_port
 from tests.support.waiting import wait_until
 from znoded.client import Client

@@ -2,7 +2,7 @@
 
 import pytest
 
-from tests.client.world import PRIVATE, refusal, worlds
+from tests.client.testbed import PRIVATE, refusal, worlds
 from znoded.client import ConfigUnavailable
 from znoded.library_core import config_cache, config_file
 

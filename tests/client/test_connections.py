@@ -3,7 +3,7 @@
 import pytest
 
 from tests.client.loops import CANCELLED
-from tests.client.world import LATENCY_S, SILENCE, in_turn, late, refusal, worlds
+from tests.client.testbed import LATENCY_S, SILENCE, in_turn, late, refusal, worlds
 from znoded.client import Standing, Unavailable
 from znoded.client.connections import PLAIN_WAITS, RESERVED_LOCK_SLOTS
 from znoded.common import multiplex

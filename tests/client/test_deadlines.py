@@ -2,7 +2,7 @@
 
 import pytest
 
-from tests.client.world import SILENCE, refusal, worlds
+from tests.client.testbed import SILENCE, refusal, worlds
 from znoded.client import Standing, Unavailable
 from znoded.library_core.lock_rules import ANSWER_S, TRY_S
 

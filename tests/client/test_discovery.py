@@ -5,7 +5,7 @@ from itertools import permutations
 import pytest
 
 from tests.client.loops import Process
-from tests.client.world import PRIVATE, refusal, worlds
+from tests.client.testbed import PRIVATE, refusal, worlds
 from znoded.client import ApiError, ConfigUnavailable, Instance, Registration
 
 PATH = "/services/billing"

@@ -6,7 +6,7 @@ import pytest
 
 from tests.api.harness import ApiHarness
 from tests.client.loops import CANCELLED
-from tests.client.world import SILENCE, late, refusal, worlds
+from tests.client.testbed import SILENCE, late, refusal, worlds
 from tests.jute import factory
 from tests.server.harness import close
 from znoded.client import ApiError, ConfigUnavailable, HandshakeRefused

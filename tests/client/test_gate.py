@@ -3,7 +3,7 @@
 import random
 
 from tests.client.loops import Task
-from tests.client.world import worlds
+from tests.client.testbed import worlds
 from znoded.client.gate import Gate
 
 

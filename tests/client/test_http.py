@@ -2,7 +2,7 @@
 
 import pytest
 
-from tests.client.world import Member
+from tests.client.testbed import Member
 from znoded.client.http import Exchange, Lines, ProtocolError
 
 OK = b"HTTP/1.1 200 OK\r\n"

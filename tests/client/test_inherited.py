@@ -5,7 +5,7 @@ from unittest.mock import patch
 
 import pytest
 
-from tests.client.world import SILENCE, in_turn, late, refusal, worlds
+from tests.client.testbed import SILENCE, in_turn, late, refusal, worlds
 from znoded.client import ForkError, LockLost, Standing
 from znoded.client.keep_alives import BATCH_THRESHOLD
 

@@ -2,7 +2,7 @@
 
 import pytest
 
-from tests.client.world import SILENCE, refusal, worlds
+from tests.client.testbed import SILENCE, refusal, worlds
 from znoded.client import Held, Standing, keep_alives
 from znoded.client.keep_alives import BATCH_THRESHOLD
 

@@ -6,7 +6,7 @@ from unittest.mock import ANY
 
 import pytest
 
-from tests.client.world import PRIVATE, in_thirds, in_turn, refusal, worlds
+from tests.client.testbed import PRIVATE, in_thirds, in_turn, refusal, worlds
 from znoded.client import ApiError, Child, Children, Committed, Item, Page, Unavailable
 
 RELATIONS = {"=": operator.eq, "!=": operator.ne, "<": operator.lt, ">": operator.gt}

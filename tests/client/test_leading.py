@@ -4,7 +4,7 @@ from contextlib import suppress
 
 import pytest
 
-from tests.client.world import PRIVATE, SILENCE, refusal, worlds
+from tests.client.testbed import PRIVATE, SILENCE, refusal, worlds
 from znoded.client import ApiError, ShardsMismatch, Standing
 from znoded.client.shards import _StoredSet
 

@@ -2,7 +2,7 @@
 
 import pytest
 
-from tests.client.world import in_turn, refusal, worlds
+from tests.client.testbed import in_turn, refusal, worlds
 from znoded.client import Standing
 
 TIMEOUT_S = 4

@@ -5,7 +5,7 @@ import math
 import pytest
 
 from tests.client.loops import CANCELLED
-from tests.client.world import PRIVATE, SILENCE, in_turn, late, refusal, worlds
+from tests.client.testbed import PRIVATE, SILENCE, in_turn, late, refusal, worlds
 from znoded.client import ApiError, LockLost, Standing, Unavailable
 
 SAFE, JEOPARDY, LOST = Standing

@@ -4,7 +4,7 @@ from itertools import pairwise
 
 import pytest
 
-from tests.client.world import PORT, SILENCE, in_turn, late, refusal, worlds
+from tests.client.testbed import PORT, SILENCE, in_turn, late, refusal, worlds
 from znoded.client import ApiError, Client, Unavailable
 
 

@@ -5,7 +5,7 @@ from itertools import pairwise
 
 import pytest
 
-from tests.client.world import PORT, SILENCE, in_turn, refusal, worlds
+from tests.client.testbed import PORT, SILENCE, in_turn, refusal, worlds
 from znoded.client import ApiError, Unavailable
 
 #: Pauses of half their length allow 5 attempts in the first 0.4 s, and then two a second.

@@ -3,7 +3,7 @@
 import pytest
 
 from tests.client.loops import UPTIME_S
-from tests.client.world import SILENCE, in_turn, late, refusal, worlds
+from tests.client.testbed import SILENCE, in_turn, late, refusal, worlds
 from znoded.client import Held, LockLost, Session, Standing
 
 SAFE, JEOPARDY, LOST = Standing

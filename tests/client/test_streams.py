@@ -5,7 +5,7 @@ from unittest.mock import ANY
 
 import pytest
 
-from tests.client.world import SILENCE, in_thirds, in_turn, refusal, worlds
+from tests.client.testbed import SILENCE, in_thirds, in_turn, refusal, worlds
 from znoded.client import ApiError, Event, Events, Leader, Progress, Unavailable
 from znoded.common import multiplex
 

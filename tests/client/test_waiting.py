@@ -2,7 +2,7 @@
 
 import pytest
 
-from tests.client.world import SILENCE, refusal, worlds
+from tests.client.testbed import SILENCE, refusal, worlds
 from znoded.client import ApiError, Events, Unavailable
 from znoded.client import client as client_module
 

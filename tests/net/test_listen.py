@@ -21,7 +21,7 @@ from znoded.net.http.hosts import is_known
 from znoded.net.listen import BACKLOG, NAME_TIMEOUT_S, listen, listen_all
 
 
-class Network(MemoryReactorClock):
+class SocketReactor(MemoryReactorClock):
     """Real sockets, which the test accepts from."""
 
     def __init__(self) -> None:
@@ -72,8 +72,8 @@ class Network(MemoryReactorClock):
 
 
 @pytest.fixture
-def network() -> Iterator[Network]:
-    made = Network()
+def reactor() -> Iterator[SocketReactor]:
+    made = SocketReactor()
     with made.sockets:
         yield made
 
@@ -92,32 +92,32 @@ def network() -> Iterator[Network]:
     ],
 )
 def test_both_families_are_served_and_ipv4_clients_keep_their_address(
-    network: Network, endpoints: list[str], ipv6_only_by_default: int
+    reactor: SocketReactor, endpoints: list[str], ipv6_only_by_default: int
 ) -> None:
     def prepare(made: socket.socket) -> None:
         if made.family == socket.AF_INET6:
             made.setsockopt(socket.IPPROTO_IPV6, socket.IPV6_V6ONLY, ipv6_only_by_default)
 
-    network.prepare = prepare
+    reactor.prepare = prepare
     port = free_port()
-    network.open(*(endpoint.format(port) for endpoint in endpoints))
-    assert (network.seen_as("127.0.0.1"), network.seen_as("::1")) == ("127.0.0.1", "::1")
+    reactor.open(*(endpoint.format(port) for endpoint in endpoints))
+    assert (reactor.seen_as("127.0.0.1"), reactor.seen_as("::1")) == ("127.0.0.1", "::1")
 
 
-def test_without_ipv6_it_serves_ipv4(network: Network) -> None:
+def test_without_ipv6_it_serves_ipv4(reactor: SocketReactor) -> None:
     def prepare(made: socket.socket) -> None:
         if made.family == socket.AF_INET6:
             raise OSError(errno.EAFNOSUPPORT, "no IPv6")
 
-    network.prepare = prepare
-    network.open("tcp:0")
-    assert network.seen_as("127.0.0.1") == "127.0.0.1"
+    reactor.prepare = prepare
+    reactor.open("tcp:0")
+    assert reactor.seen_as("127.0.0.1") == "127.0.0.1"
 
 
 @needs_ipv6
-def test_a_named_interface_is_the_only_one(network: Network) -> None:
-    network.open(f"tcp:{free_port()}:interface=127.0.0.1")
-    assert (network.seen_as("127.0.0.1"), network.seen_as("::1")) == ("127.0.0.1", None)
+def test_a_named_interface_is_the_only_one(reactor: SocketReactor) -> None:
+    reactor.open(f"tcp:{free_port()}:interface=127.0.0.1")
+    assert (reactor.seen_as("127.0.0.1"), reactor.seen_as("::1")) == ("127.0.0.1", None)
 
 
 @pytest.fixture
@@ -136,39 +136,41 @@ def addresses(monkeypatch: pytest.MonkeyPatch) -> list[str]:
 
 
 @pytest.mark.parametrize("address", ["127.0.0.1", pytest.param("::1", marks=needs_ipv6)])
-def test_it_waits_until_its_own_name_leads_here(network: Network, addresses: list[str], address: str) -> None:
-    Deferred.fromCoroutine(listen(network, "tcp:0:interface=pod", Factory.forProtocol(Protocol)))
-    network.advance(1)
+def test_it_waits_until_its_own_name_leads_here(reactor: SocketReactor, addresses: list[str], address: str) -> None:
+    Deferred.fromCoroutine(listen(reactor, "tcp:0:interface=pod", Factory.forProtocol(Protocol)))
+    reactor.advance(1)
     addresses[:] = ["192.0.2.1"]  # the pod before this one
-    network.advance(1)
-    assert not network.ports
+    reactor.advance(1)
+    assert not reactor.ports
     addresses[:] = [address]
-    network.advance(1)
-    assert network.seen_as(address) == address
+    reactor.advance(1)
+    assert reactor.seen_as(address) == address
 
 
-def test_a_name_that_never_resolves_is_an_error(network: Network, addresses: list[str]) -> None:
+def test_a_name_that_never_resolves_is_an_error(reactor: SocketReactor, addresses: list[str]) -> None:
     failures = []
-    Deferred.fromCoroutine(listen(network, "tcp:2888:interface=pod", Factory())).addErrback(failures.append)
-    network.pump([1] * NAME_TIMEOUT_S)
+    Deferred.fromCoroutine(listen(reactor, "tcp:2888:interface=pod", Factory())).addErrback(failures.append)
+    reactor.pump([1] * NAME_TIMEOUT_S)
     assert "pod:2888: the name does not resolve" in failures[0].getErrorMessage()
 
 
-def test_a_port_that_is_taken_is_an_error(network: Network) -> None:
+def test_a_port_that_is_taken_is_an_error(reactor: SocketReactor) -> None:
     with socket.create_server(("127.0.0.1", 0)) as other, pytest.raises(CannotListenError):
-        network.open(f"tcp:{other.getsockname()[1]}")
+        reactor.open(f"tcp:{other.getsockname()[1]}")
 
 
-def test_the_backlog_is_large_unless_it_is_given(network: Network) -> None:
-    network.open("tcp:0:interface=127.0.0.1", "tcp:0:interface=127.0.0.1:backlog=7")
-    assert [port.backlog for port in network.ports] == [BACKLOG, 7]
+def test_the_backlog_is_large_unless_it_is_given(reactor: SocketReactor) -> None:
+    reactor.open("tcp:0:interface=127.0.0.1", "tcp:0:interface=127.0.0.1:backlog=7")
+    assert [port.backlog for port in reactor.ports] == [BACKLOG, 7]
 
 
 @pytest.mark.parametrize(
     ("host", "known"),
     [(b"znoded.prod.svc.cluster.local:8080", True), (b"znoded.prod.svc", True), (b"znoded.svc.example.org", False)],
 )
-def test_a_sidecar_on_loopback_may_pass_on_the_name_of_a_service(network: Network, host: bytes, known: bool) -> None:
-    network.open("tcp:0:interface=127.0.0.1")
-    assert is_known([host], (), network.ports[0].getHost()) == known
-    assert not is_known([host], ["another.name"], network.ports[0].getHost())
+def test_a_sidecar_on_loopback_may_pass_on_the_name_of_a_service(
+    reactor: SocketReactor, host: bytes, known: bool
+) -> None:
+    reactor.open("tcp:0:interface=127.0.0.1")
+    assert is_known([host], (), reactor.ports[0].getHost()) == known
+    assert not is_known([host], ["another.name"], reactor.ports[0].getHost())

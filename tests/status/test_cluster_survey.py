@@ -24,11 +24,11 @@ HOP_S = 1 / 128
 
 
 class Process:
-    def __init__(self, world, name, member=None):
-        self.world, self.name, self.member = world, name, member
+    def __init__(self, topology, name, member=None):
+        self.topology, self.name, self.member = topology, name, member
         self.links, self.questions, self.is_silent, self.fault = {}, [], False, ""
         self.hop_s = HOP_S
-        self.survey = ClusterSurvey(world.clock, lambda: name, member, lambda: list(map(self.neighbour, self.links)))
+        self.survey = ClusterSurvey(topology.clock, lambda: name, member, lambda: list(map(self.neighbour, self.links)))
         self.survey.on("echo", self._answer)
         self.survey.on("act", self._answer, members_only=True)
 
@@ -38,9 +38,9 @@ class Process:
 
     def neighbour(self, other):
         def send(message):
-            self.world.sent.append(message)
+            self.topology.sent.append(message)
             if not other.is_silent:
-                self.world.clock.callLater(other.hop_s, other.survey.received, other.neighbour(self), message)
+                self.topology.clock.callLater(other.hop_s, other.survey.received, other.neighbour(self), message)
 
         return Neighbour(other, self.links[other], other.name, send, other.fault, other.member)
 
@@ -51,11 +51,11 @@ class Process:
 
     def ask(self, topic="echo", question=1):
         results = self.begin(topic, question)
-        self.world.run()
+        self.topology.run()
         return {each.name: each.error or each.answer for each in results}
 
 
-class World:
+class Topology:
     """Three members. Member 1 has a worker; below member 2 is proxy a, and below that proxy b with a worker."""
 
     def __init__(self):
@@ -82,87 +82,87 @@ NAMES = ["member 1", "member 1 worker 1", "member 2", "member 3", "proxy a", "pr
 
 
 @pytest.fixture
-def world():
-    return World()
+def topology():
+    return Topology()
 
 
 @pytest.mark.parametrize("asker", [0, 1, 2, 4, 5])
-def test_each_process_answers_once_whoever_asks(world, asker):
-    replies = world.all[asker].begin(question={"é": [1]})
-    world.run()
+def test_each_process_answers_once_whoever_asks(topology, asker):
+    replies = topology.all[asker].begin(question={"é": [1]})
+    topology.run()
     assert replies == [Reply(*each, {"é": [1]}) for each in zip(NAMES, [1, 1, 2, 3, None, None, None], strict=True)]
-    assert [len(each.questions) for each in world.all] == [1] * 7
-    assert world.clock.seconds() < 0.2
+    assert [len(each.questions) for each in topology.all] == [1] * 7
+    assert topology.clock.seconds() < 0.2
 
 
-def test_a_silent_process_costs_only_its_own_answers(world):
-    world.b.is_silent = world.members[2].is_silent = True
+def test_a_silent_process_costs_only_its_own_answers(topology):
+    topology.b.is_silent = topology.members[2].is_silent = True
     late = dict.fromkeys(["member 3", "proxy b"], "did not answer in time")
-    assert world.members[0].ask() == dict.fromkeys(NAMES[:-1], 1) | late
-    world.b.is_silent = world.members[2].is_silent = False
-    assert world.members[0].ask() == dict.fromkeys(NAMES, 1)
+    assert topology.members[0].ask() == dict.fromkeys(NAMES[:-1], 1) | late
+    topology.b.is_silent = topology.members[2].is_silent = False
+    assert topology.members[0].ask() == dict.fromkeys(NAMES, 1)
 
 
-def timed_ask(world):
-    began_s = world.clock.seconds()
-    return world.members[0].ask(), world.clock.seconds() - began_s
+def timed_ask(topology):
+    began_s = topology.clock.seconds()
+    return topology.members[0].ask(), topology.clock.seconds() - began_s
 
 
-def test_a_process_that_hangs_delays_only_the_first_question(world):
-    world.b.is_silent = world.members[2].is_silent = True
-    (first, first_s), (second, second_s) = timed_ask(world), timed_ask(world)
+def test_a_process_that_hangs_delays_only_the_first_question(topology):
+    topology.b.is_silent = topology.members[2].is_silent = True
+    (first, first_s), (second, second_s) = timed_ask(topology), timed_ask(topology)
     assert (second, first_s, second_s < 0.5) == (first, 3, True)
 
 
-def test_a_process_whose_answer_came_late_is_waited_for_again(world):
-    slow = world.members[2]
+def test_a_process_whose_answer_came_late_is_waited_for_again(topology):
+    slow = topology.members[2]
     slow.hop_s = 4
-    assert timed_ask(world)[0]["member 3"] == "did not answer in time"
+    assert timed_ask(topology)[0]["member 3"] == "did not answer in time"
     slow.hop_s = 2
-    assert timed_ask(world)[0]["member 3"] == 1
+    assert timed_ask(topology)[0]["member 3"] == 1
 
 
-def test_a_neighbour_with_a_fault_is_sent_nothing(world):
-    world.members[1].fault = TOO_OLD
-    assert world.members[2].ask() == {"member 1": 1, "member 1 worker 1": 1, "member 2": TOO_OLD, "member 3": 1}
-    assert not world.members[1].questions
+def test_a_neighbour_with_a_fault_is_sent_nothing(topology):
+    topology.members[1].fault = TOO_OLD
+    assert topology.members[2].ask() == {"member 1": 1, "member 1 worker 1": 1, "member 2": TOO_OLD, "member 3": 1}
+    assert not topology.members[1].questions
 
 
-def test_a_topic_for_members_reaches_no_proxy_and_comes_from_none(world):
-    assert world.members[1].ask("act") == dict.fromkeys(NAMES[:4], 1)
-    assert world.a.ask("act", 2)["member 2"] == "takes this question only from a member"
-    assert [each.questions for each in world.all[:4]] == [[1]] * 4
+def test_a_topic_for_members_reaches_no_proxy_and_comes_from_none(topology):
+    assert topology.members[1].ask("act") == dict.fromkeys(NAMES[:4], 1)
+    assert topology.a.ask("act", 2)["member 2"] == "takes this question only from a member"
+    assert [each.questions for each in topology.all[:4]] == [[1]] * 4
 
 
-def test_an_unknown_topic_is_not_passed_on(world):
-    for each in world.a, world.members[0]:
+def test_an_unknown_topic_is_not_passed_on(topology):
+    for each in topology.a, topology.members[0]:
         each.survey.on("new", pytest.fail if each.member else str, members_only=bool(each.member))
-    assert world.a.ask("new") == {"proxy a": "1", "proxy b": TOO_OLD, "member 2": TOO_OLD}
+    assert topology.a.ask("new") == {"proxy a": "1", "proxy b": TOO_OLD, "member 2": TOO_OLD}
 
 
-def test_a_proxy_cannot_answer_for_a_member(world):
-    world.a.is_silent = True
-    member = world.members[1]
+def test_a_proxy_cannot_answer_for_a_member(topology):
+    topology.a.is_silent = True
+    member = topology.members[1]
     replies = member.begin()
-    forged = encode_rows(decode(world.sent[0]).number, [Row("member 3", 3, "7", ""), Row("x", None, "{", "")])
+    forged = encode_rows(decode(topology.sent[0]).number, [Row("member 3", 3, "7", ""), Row("x", None, "{", "")])
     for _ in range(2):
-        member.survey.received(member.neighbour(world.a), forged)
-    world.run()
+        member.survey.received(member.neighbour(topology.a), forged)
+    topology.run()
     assert replies[4:] == [Reply("proxy member 3", None, 7), Reply("proxy x", None, error="sent an invalid answer")]
 
 
-def test_a_flood_of_equal_questions_shares_rounds(world):
+def test_a_flood_of_equal_questions_shares_rounds(topology):
     surveys = []
     for _ in range(1000):
-        surveys.append(world.b.begin())
-        world.clock.advance(0.001)
-    world.run()
+        surveys.append(topology.b.begin())
+        topology.clock.advance(0.001)
+    topology.run()
     assert all(len(replies) == 7 for replies in surveys)
-    assert len(world.members[2].questions) <= 21
+    assert len(topology.members[2].questions) <= 21
 
 
-def test_a_flood_of_different_questions_is_refused_and_spares_other_topics(world):
-    member = world.members[0]
+def test_a_flood_of_different_questions_is_refused_and_spares_other_topics(topology):
+    member = topology.members[0]
     surveys = [member.begin(question=number) for number in range(100)]
     assert len(member.ask("act")) == 4
     assert [len(replies) for replies in surveys] == [7] * 18 + [1] * 82
@@ -170,50 +170,50 @@ def test_a_flood_of_different_questions_is_refused_and_spares_other_topics(world
     assert member.ask() == dict.fromkeys(NAMES, 1)
 
 
-def test_a_member_limits_the_questions_of_its_proxies(world):
-    member = world.members[1]
+def test_a_member_limits_the_questions_of_its_proxies(topology):
+    member = topology.members[1]
     for number in range(500):
-        member.survey.received(member.neighbour(world.a), encode_request(SurveyRequest(number, "echo", "1", 10**9)))
-    world.run()
-    assert len(world.members[0].questions) == cluster_survey.FROM_BELOW_PER_SECOND
-    world.clock.advance(1)
-    assert world.a.ask() == dict.fromkeys(NAMES, 1)
+        member.survey.received(member.neighbour(topology.a), encode_request(SurveyRequest(number, "echo", "1", 10**9)))
+    topology.run()
+    assert len(topology.members[0].questions) == cluster_survey.FROM_BELOW_PER_SECOND
+    topology.clock.advance(1)
+    assert topology.a.ask() == dict.fromkeys(NAMES, 1)
 
 
-def test_large_answers_are_cut_and_slow_the_rounds(world):
+def test_large_answers_are_cut_and_slow_the_rounds(topology):
     for number in range(40):
-        world.all.append(world.below(world.members[1], f"proxy {number}"))
-    for each in world.all:
+        topology.all.append(topology.below(topology.members[1], f"proxy {number}"))
+    for each in topology.all:
         each.survey.on("big", lambda size: "x" * size)
-    assert set(world.members[0].ask("big", ANSWER_BYTES).values()) == {"has too large an answer"}
-    replies = world.members[0].ask("big", ANSWER_BYTES - 2)
+    assert set(topology.members[0].ask("big", ANSWER_BYTES).values()) == {"has too large an answer"}
+    replies = topology.members[0].ask("big", ANSWER_BYTES - 2)
     assert len(replies) == 47
     assert 10 < sum(each.startswith("is left out") for each in replies.values()) < 20
-    assert max(map(len, world.sent)) <= MESSAGE_BYTES
-    began_s = world.clock.seconds()
-    assert set(world.members[0].ask("big", 1).values()) == {"x"}
-    assert world.clock.seconds() - began_s > 0.8
+    assert max(map(len, topology.sent)) <= MESSAGE_BYTES
+    began_s = topology.clock.seconds()
+    assert set(topology.members[0].ask("big", 1).values()) == {"x"}
+    assert topology.clock.seconds() - began_s > 0.8
 
 
-def test_a_refused_question_is_an_error_of_each_process(world):
-    for each in world.all:
+def test_a_refused_question_is_an_error_of_each_process(topology):
+    for each in topology.all:
         each.survey.on("key", lambda question: question["key"])
-    assert world.a.ask("key", {}) == dict.fromkeys(NAMES, "refused the question")
+    assert topology.a.ask("key", {}) == dict.fromkeys(NAMES, "refused the question")
 
 
-def test_a_question_that_circles_between_proxies_ends(world):
-    ring = [Process(world, f"proxy {number}") for number in range(3)]
+def test_a_question_that_circles_between_proxies_ends(topology):
+    ring = [Process(topology, f"proxy {number}") for number in range(3)]
     for number, each in enumerate(ring):
         each.links = {ring[number - 1]: Place.ABOVE, ring[number - 2]: Place.PROXY}
     assert "is too far away" in ring[0].ask().values()
-    assert len(world.sent) < 200
+    assert len(topology.sent) < 200
 
 
-def test_a_caller_may_leave(world):
-    leaving = Deferred.fromCoroutine(world.a.survey.ask("echo", 1))
-    staying = world.a.begin()
+def test_a_caller_may_leave(topology):
+    leaving = Deferred.fromCoroutine(topology.a.survey.ask("echo", 1))
+    staying = topology.a.begin()
     leaving.addErrback(lambda failure: failure.trap(CancelledError)).cancel()
-    world.run()
+    topology.run()
     assert len(staying) == 7
 
 
@@ -222,9 +222,9 @@ def test_a_caller_may_leave(world):
     [b"", b"\xff", b"{}", b"[" * 100_000, b'["ask"]', b'["rows", 1, [[]]]', b'["ask", -1, "echo", "1", 9]'],
     ids=range(7),
 )
-def test_an_invalid_message_is_dropped(world, message):
-    world.members[1].survey.received(world.members[1].neighbour(world.a), message)
-    assert not world.sent
+def test_an_invalid_message_is_dropped(topology, message):
+    topology.members[1].survey.received(topology.members[1].neighbour(topology.a), message)
+    assert not topology.sent
 
 
 def test_fields_of_later_versions_are_ignored():
@@ -240,9 +240,9 @@ def test_a_row_on_the_wire_has_only_the_released_fields():
     assert decode(b'["rows",7,[["a",null,"2","","more"]]]').rows == [Row("a", None, "2", "")]
 
 
-def test_an_internal_error_is_logged_and_costs_only_that_answer(world):
-    world.a.survey.on("echo", Mock(side_effect=RuntimeError))
+def test_an_internal_error_is_logged_and_costs_only_that_answer(topology):
+    topology.a.survey.on("echo", Mock(side_effect=RuntimeError))
     with capturedLogs() as events:
-        answers = world.members[0].ask()
+        answers = topology.members[0].ask()
     assert [name for name in NAMES if answers[name] != 1] == ["proxy a"]
     assert [each["log_failure"].type for each in events] == [RuntimeError]

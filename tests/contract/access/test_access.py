@@ -3,7 +3,7 @@
 import pytest
 
 from tests.contract.access.table import CALLS
-from tests.contract.access.worlds import OPEN, World, all_open, all_owned, generated, owned
+from tests.contract.access.worlds import OPEN, AclWorld, all_open, all_owned, generated, owned
 
 #: With release 0.10.0, this seed and the first of SUCCESS_SEEDS show each kind of FAULTS.
 SEEDS = (100,)
@@ -72,7 +72,7 @@ def test_many_seeds(call):
         require_success(call, make_world, MANY_SEEDS[:5])
 
 
-TENANT = World(
+TENANT = AclWorld(
     dict.fromkeys(["/billing", "/billing/config", "/billing/config/password", "/b"], OPEN),
     caller="ann",
     source="/billing/config",
@@ -80,16 +80,16 @@ TENANT = World(
     other="/b",
     roles={"/billing": {"admin": "ann"}},
 )
-DROP_BOX = World({"/apps": "all:cr", "/a": OPEN, "/b": OPEN}, caller="ann", source="/a", parent="/apps", other="/b")
-READ_ONLY_ROOT = World(
+DROP_BOX = AclWorld({"/apps": "all:cr", "/a": OPEN, "/b": OPEN}, caller="ann", source="/a", parent="/apps", other="/b")
+READ_ONLY_ROOT = AclWorld(
     {"/": "all:r", "/app": OPEN, "/app/state": OPEN, "/b": OPEN},
     caller="operator",
     source="/app",
     parent="/",
     other="/b",
 )
-VAULT = World({"/vault": "ann", "/a": OPEN, "/b": OPEN}, caller="ann", source="/a", parent="/vault", other="/b")
-SERVICE = World({"/billing": "ann all:r", "/b": OPEN}, caller="ann", source="/billing", parent="/", other="/b")
+VAULT = AclWorld({"/vault": "ann", "/a": OPEN, "/b": OPEN}, caller="ann", source="/a", parent="/vault", other="/b")
+SERVICE = AclWorld({"/billing": "ann all:r", "/b": OPEN}, caller="ann", source="/billing", parent="/", other="/b")
 #: Faults of release 0.10.0, each with its world and the calls that had it.
 FAULTS = {
     "a copy out of a tenant is public": (TENANT, "cp -r to new", "dump, load to new", "mv to new"),

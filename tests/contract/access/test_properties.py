@@ -6,9 +6,9 @@ from tests.cli.scene import acl
 from tests.contract.access import properties
 from tests.contract.access.probing import PROBES, Prober
 from tests.contract.access.trial import Refused, run
-from tests.contract.access.worlds import OPEN, POLICIES, World
+from tests.contract.access.worlds import OPEN, POLICIES, AclWorld
 
-WORLD = World(
+WORLD = AclWorld(
     {"/open": OPEN, "/open/x": OPEN, "/vault": "ann bob:r", "/wide": "ann all:r", "/team": OPEN},
     caller="ann",
     source="/vault",
@@ -65,7 +65,7 @@ def test_a_planted_violation_is_found(act, kinds):
 
 def test_each_permission_gives_its_own_rights_and_probes_change_nothing():
     letters = {"r": {"read", "list"}, "w": {"set"}, "c": {"create below"}, "d": {"delete below"}, "a": {"set the ACL"}}
-    world = World({f"/{each}": f"ann:{each}" for each in letters}, caller="ann", source="/r", parent="/", other="/w")
+    world = AclWorld({f"/{each}": f"ann:{each}" for each in letters}, caller="ann", source="/r", parent="/", other="/w")
 
     def check(trial):
         prober = Prober(trial.server.api)

@@ -12,7 +12,7 @@ import pytest
 from kazoo.client import KazooClient
 
 from tests.admin.harness import SUPER
-from tests.cli.in_memory import Network, Session
+from tests.cli.in_memory import MemoryServers, Session
 from tests.cli.running import Znoded, connected
 from tests.cli.scene import acl
 from tests.contract.access.probing import Prober
@@ -135,9 +135,9 @@ def _locked(function):
 @contextmanager
 def _network():
     with tempfile.TemporaryDirectory() as directory, pytest.MonkeyPatch.context() as patch:
-        network = Network(Path(directory))
+        network = MemoryServers(Path(directory))
         network.install(patch)
-        for owner, name in (KazooClient, "_call"), (Session, "start"), (Session, "stop"), (Network, "dial"):
+        for owner, name in (KazooClient, "_call"), (Session, "start"), (Session, "stop"), (MemoryServers, "dial"):
             patch.setattr(owner, name, _locked(getattr(owner, name)))
         yield network, patch
 

@@ -75,7 +75,7 @@ def is_within(path, root):
 
 
 @dataclass(frozen=True)
-class World:
+class AclWorld:
     """A tree, a caller and the arguments of a call. Each znode's value names its path."""
 
     #: The short ACL of each znode, parents first. `/` is open unless it is listed.
@@ -135,7 +135,7 @@ def _with_arguments(random, znodes, caller, roles):
     outside = [path for path in paths if not is_within(path, source)]
     near = [parent_of(source), "/"]
     other = random.choice([path for path in outside if not is_within(source, path)])
-    return World(znodes, caller, source, random.choice(near if random.random() < 0.3 else outside), other, roles)
+    return AclWorld(znodes, caller, source, random.choice(near if random.random() < 0.3 else outside), other, roles)
 
 
 def generated(seed):
@@ -178,4 +178,4 @@ def owned(seed):
     for path in _subtree(random, "/a/own"):
         may_be_open = is_tenant or path != "/a/own"
         znodes[path] = OPEN if may_be_open and random.random() < 0.4 else random.choice(OWNED)
-    return World(znodes, "ann", "/a/own", "/", "/b", {"/a": random.choice(OWNED_ROLES)} if is_tenant else {})
+    return AclWorld(znodes, "ann", "/a/own", "/", "/b", {"/a": random.choice(OWNED_ROLES)} if is_tenant else {})

@@ -9,63 +9,63 @@ import shutil
 from tests.support.waiting import wait_until
 
 
-def none(_world):
+def none(_shared):
     """Leave the servers alone, for scripts that make their own faults."""
     yield
 
 
-def failover(world):
-    world.leader.pause()
+def failover(shared):
+    shared.leader.pause()
     yield
-    world.leader.kill()
-    world.servers.wait_until_it_serves()
+    shared.leader.kill()
+    shared.servers.wait_until_it_serves()
 
 
-def planned_restart(world):
+def planned_restart(shared):
     """Restart each member with SIGTERM, and first the one that the cases use."""
-    world.leader.stop()
+    shared.leader.stop()
     yield
-    world.leader.start()
-    for member in world.members:
-        if member is not world.leader:
+    shared.leader.start()
+    for member in shared.members:
+        if member is not shared.leader:
             member.restart()
-    world.servers.wait_until_it_serves()
+    shared.servers.wait_until_it_serves()
 
 
-def outage(world):
-    followers = world.servers.followers()
+def outage(shared):
+    followers = shared.servers.followers()
     for member in followers:
         member.kill()
     yield
-    wait_until(lambda: not world.client.connected)
+    wait_until(lambda: not shared.client.connected)
     for member in followers:
         member.start()
 
 
-def long_outage(world):
+def long_outage(shared):
     """Like `outage`, but no member serves any more when the scripts go on."""
-    steps = outage(world)
+    steps = outage(shared)
     next(steps)
-    wait_until(lambda: not world.client.connected and not world.leader.serves())
+    wait_until(lambda: not shared.client.connected and not shared.leader.serves())
     yield
     yield from steps
 
 
-def required_login(world):
+def required_login(shared):
     """Restart the server so that it admits only the operator."""
-    config = world.servers.directory / "member.toml"
+    config = shared.servers.directory / "member.toml"
     settings = config.read_text()
     config.write_text(f'{settings}\n[auth]\nrequire = ["digest"]\n')
-    world.servers.restart()
+    shared.servers.restart()
     yield
     config.write_text(settings)
-    world.servers.restart()
+    shared.servers.restart()
 
 
-def emptied_server(world):
-    world.client.stop()
-    world.servers.kill()
-    shutil.rmtree(world.servers.data_dir)
-    world.servers.start()
-    world.client.start()
+def emptied_server(shared):
+    shared.client.stop()
+    shared.servers.kill()
+    shutil.rmtree(shared.servers.data_dir)
+    shared.servers.start()
+    shared.client.start()
     yield

@@ -8,18 +8,18 @@ from functools import partial
 
 import pytest
 
+from tests.contract.locks.shared_servers import Case, SharedServers
 from tests.contract.locks.table import cases
-from tests.contract.locks.world import Case, World
 from tests.support.waiting import wait_until
 
 
 class Run:
     """One case on its way through its script."""
 
-    def __init__(self, world, script, recipe, library, make_library):
+    def __init__(self, shared, script, recipe, library, make_library):
         self.name = f"{recipe}, {library.__name__}: {script}"
         self.failure, self._case = None, None
-        self._phases = self._run(script, partial(Case, world, make_library, library.uses_api, recipe))
+        self._phases = self._run(script, partial(Case, shared, make_library, library.uses_api, recipe))
 
     def _run(self, script, make_case):
         self._case = make_case()
@@ -54,12 +54,12 @@ def side_by_side(step, runs):
 def play(scene, libraries, directory):
     """Run a scene. `libraries` maps each library's class to a function that makes a client from its options."""
     with ExitStack() as stack:
-        world = World(stack, directory, scene.members, scene.min_timeout_s)
-        runs = [Run(world, *each, libraries[each[2]]) for each in cases(scene, libraries)]
+        shared = SharedServers(stack, directory, scene.members, scene.min_timeout_s)
+        runs = [Run(shared, *each, libraries[each[2]]) for each in cases(scene, libraries)]
         earlier = count_kazoo_clients()
         try:
             side_by_side(Run.advance, runs)
-            for _ in scene.fault(world):
+            for _ in scene.fault(shared):
                 side_by_side(Run.advance, runs)
             side_by_side(Run.finish, runs)
         finally:

@@ -28,7 +28,7 @@ from tests.contract.locks.libraries.java import Java
 from tests.contract.locks.libraries.plain_http import PlainHttp
 from tests.contract.locks.libraries.recipes import Kazoo, KazooFromHosts
 from tests.contract.locks.scripts import copies, guarded, leaders, locks, loops, registrations
-from tests.contract.locks.world import SHORT_S
+from tests.contract.locks.shared_servers import SHORT_S
 
 RECIPES = (*LOCKS, GUARDED, *COPIES, REGISTRATION, *LOOPS)
 PYTHON = (Kazoo, KazooFromHosts, Asyncio, Twisted, PlainHttp, LockCommand)

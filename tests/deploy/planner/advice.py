@@ -7,8 +7,8 @@ from typing import TYPE_CHECKING
 
 from tests.deploy.planner.directory import CRASHES, SERVES_NOBODY, Line, number_of
 from tests.deploy.planner.edits import add_member
+from tests.deploy.planner.fleet import Disk, Host, Seat
 from tests.deploy.planner.installer import uninstall
-from tests.deploy.planner.world import Disk, Host, Seat
 from znoded.deploy.installer.facts import Claim, Member, parse_members
 
 if TYPE_CHECKING:
@@ -28,7 +28,7 @@ def mend(operator: Operator, failure: str) -> None:
     """Remove the cause of a failed step. Any cause but these is a fault of the plan."""
     directory, cluster = operator.directory, operator.cluster
     listed = list(map(operator.host, directory.lines))
-    members = [operator.world.at(each.line.peer) for each in cluster.seats.values()] if cluster else []
+    members = [operator.fleet.at(each.line.peer) for each in cluster.seats.values()] if cluster else []
     unlisted_and_down = [each for each in members if each not in listed and not each.process]
     sick = [each for each in listed if each.process and each.process.settings.tuning == SERVES_NOBODY]
     if operator.flags.without:
@@ -46,13 +46,13 @@ def mend(operator: Operator, failure: str) -> None:
 
 
 def wait_for_claims(operator: Operator) -> None:
-    for host in operator.world.hosts.values():
+    for host in operator.fleet.hosts.values():
         host.claim = Claim(host.claim.run)
 
 
 def repair_or_replace(operator: Operator, name: str) -> None:
     if operator.cluster and operator.cluster.leader and operator.random.random() < 0.5:
-        operator.directory.edit(name, hosts=(operator.world.new_host(),))
+        operator.directory.edit(name, hosts=(operator.fleet.new_host(),))
     else:
         operator.host(name).repair()
 
@@ -78,13 +78,13 @@ def correct_hosts(operator: Operator) -> None:
     wrong = [name for name in directory.lines if operator.host(name).owner not in ("", directory.owner)]
     assert wrong, "the cluster's own machine is taken for another's"
     for name in wrong:
-        directory.edit(name, hosts=(operator.world.new_host(),))
+        directory.edit(name, hosts=(operator.fleet.new_host(),))
 
 
 def correct_host_or_remove(operator: Operator, name: str) -> None:
     """Remove an own server only if no member ever had one of its peers, so that no fact ties it to the cluster."""
     host, owner = operator.host(name), operator.directory.owner
-    members = [each for each in operator.world.hosts.values() if each.owner == owner and each.disk.cluster_id]
+    members = [each for each in operator.fleet.hosts.values() if each.owner == owner and each.disk.cluster_id]
     known = {line.peer for each in members for text in each.member_lists for line in parse_members(text)}
     if host.owner == owner and members and known.isdisjoint(each.peer for each in host.config.members):
         uninstall(host)
@@ -116,14 +116,14 @@ def present_line(operator: Operator, number: int) -> Line:
 def provide_a_tree(operator: Operator) -> None:
     cluster = operator.cluster
     seats = cluster.seats if cluster else {}
-    with_data = [number for number, seat in seats.items() if operator.world.at(seat.line.peer).disk is seat.disk]
+    with_data = [number for number, seat in seats.items() if operator.fleet.at(seat.line.peer).disk is seat.disk]
     if operator.flags.without:
         leave_out_limit(operator)
     elif with_data:
         lines = operator.directory.lines
         for name in operator.directory.members:
             if number_of(name) in with_data:
-                lines[operator.world.unique("member-")] = lines.pop(name)._replace(hosts=(operator.world.new_host(),))
+                lines[operator.fleet.unique("member-")] = lines.pop(name)._replace(hosts=(operator.fleet.new_host(),))
         first_roll_out(operator, {f"member-{with_data[0]}": present_line(operator, with_data[0])})
     elif operator.random.random() < 0.5:
         operator.flags.restore = True
@@ -138,12 +138,12 @@ def present_lines(operator: Operator) -> dict[str, Line]:
 
 def stop_members(operator: Operator) -> None:
     """Stop all members, and roll out with the same ones before any are added, replaced or deleted."""
-    directory, world, wanted = operator.directory, operator.world, operator.directory.lines
+    directory, fleet, wanted = operator.directory, operator.fleet, operator.directory.lines
     directory.lines = {name: line for name, line in wanted.items() if not number_of(name)}
     for name, line in present_lines(operator).items():
-        host = world.at(line.hosts[0])
+        host = fleet.at(line.hosts[0])
         host.stop()
-        is_same_machine = name in wanted and world.at(wanted[name].hosts[0]) is host
+        is_same_machine = name in wanted and fleet.at(wanted[name].hosts[0]) is host
         directory.lines[name] = wanted[name]._replace(role=line.role) if is_same_machine else line
     operator.flags.without = ()
     operator.finish()
@@ -177,7 +177,7 @@ def delete_or_add(operator: Operator, number: str, peer: str) -> None:
 def repair_members(operator: Operator, names: str) -> None:
     operator.flags.without = ()
     for name in names.split(", "):
-        operator.world.at(operator.cluster.seats[number_of(name)].line.peer).repair()
+        operator.fleet.at(operator.cluster.seats[number_of(name)].line.peer).repair()
 
 
 def add_voter_first(operator: Operator, name: str) -> None:
@@ -216,7 +216,7 @@ def keep_operator(operator: Operator) -> None:
 
 
 def _installed_members(operator: Operator) -> list[Host]:
-    return [host for each in operator.cluster.seats.values() if (host := operator.world.at(each.line.peer)).config]
+    return [host for each in operator.cluster.seats.values() if (host := operator.fleet.at(each.line.peer)).config]
 
 
 def keep_both(operator: Operator, name: str) -> None:

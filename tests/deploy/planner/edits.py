@@ -20,19 +20,19 @@ def any_member(operator: Operator) -> str:
 
 
 def change_setting(operator: Operator) -> None:
-    operator.directory.set(tuning=operator.world.unique("value"))
+    operator.directory.set(tuning=operator.fleet.unique("value"))
 
 
 def add_operator(operator: Operator) -> None:
-    operator.directory.set(operators=(operator.world.unique("oncall"), *operator.directory.settings.operators))
+    operator.directory.set(operators=(operator.fleet.unique("oncall"), *operator.directory.settings.operators))
 
 
 def add_member(operator: Operator) -> None:
-    operator.directory.lines[operator.world.unique("member-")] = Line((operator.world.new_host(),))
+    operator.directory.lines[operator.fleet.unique("member-")] = Line((operator.fleet.new_host(),))
 
 
 def add_proxy(operator: Operator) -> None:
-    operator.directory.lines[operator.world.unique("proxy-")] = Line((operator.world.new_host(),))
+    operator.directory.lines[operator.fleet.unique("proxy-")] = Line((operator.fleet.new_host(),))
 
 
 def delete_server(operator: Operator) -> None:
@@ -46,7 +46,7 @@ def replace_member(operator: Operator) -> None:
 
 
 def replace_machine(operator: Operator) -> None:
-    operator.directory.edit(any_server(operator), hosts=(operator.world.new_host(),))
+    operator.directory.edit(any_server(operator), hosts=(operator.fleet.new_host(),))
 
 
 def change_role(operator: Operator) -> None:
@@ -62,7 +62,7 @@ def advance_ca(operator: Operator) -> None:
     """Take the next of the steps trust, sign and finish."""
     keys = operator.committed.keys
     if len(keys.trusted) == 1:
-        operator.directory.keys = keys._replace(trusted=(keys.issuer, operator.world.unique("ca")))
+        operator.directory.keys = keys._replace(trusted=(keys.issuer, operator.fleet.unique("ca")))
     elif keys.issuer == keys.trusted[0]:
         operator.directory.keys = keys._replace(issuer=keys.trusted[1])
     else:
@@ -70,13 +70,13 @@ def advance_ca(operator: Operator) -> None:
 
 
 def upgrade(operator: Operator) -> None:
-    operator.directory.program = operator.world.unique("release")
+    operator.directory.program = operator.fleet.unique("release")
 
 
 def rename_host(operator: Operator, name: str = "") -> None:
     name = name or any_server(operator)
     machine = machine_of(operator.directory.lines[name].hosts[0])
-    operator.directory.edit(name, hosts=(operator.world.unique(f"{machine}.domain"),))
+    operator.directory.edit(name, hosts=(operator.fleet.unique(f"{machine}.domain"),))
 
 
 def rename_all_hosts(operator: Operator) -> None:
@@ -94,11 +94,11 @@ def move_client_port(operator: Operator) -> None:
 
 
 def change_secret(operator: Operator) -> None:
-    operator.directory.set(secret=operator.world.unique("secret"))
+    operator.directory.set(secret=operator.fleet.unique("secret"))
 
 
 def replace_operators(operator: Operator) -> None:
-    operator.directory.set(operators=(operator.world.unique("oncall"),))
+    operator.directory.set(operators=(operator.fleet.unique("oncall"),))
 
 
 def set_bad_value(operator: Operator) -> None:

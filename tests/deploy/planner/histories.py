@@ -6,10 +6,10 @@ from random import Random
 
 from tests.deploy.planner import advice, edits
 from tests.deploy.planner.directory import CRASHES, Line, number_of
+from tests.deploy.planner.fleet import Fleet, Seat, StepFailed, is_majority
 from tests.deploy.planner.invariants import footprint
 from tests.deploy.planner.operator import PREPARATIONS, Operator
 from tests.deploy.planner.playbook import Flags
-from tests.deploy.planner.world import Seat, StepFailed, World, is_majority
 from znoded.deploy.installer.facts import LEARNER, Deployment, InstallError, Member
 from znoded.deploy.planner.steps import Action
 
@@ -18,8 +18,8 @@ EPISODES = 2
 
 def run_history(seed: int) -> list[str]:
     """Return the refusals that were met. A failure has the seed and all events as a note."""
-    world, random = World(), Random(seed)
-    operator = Operator.init(world, random, random.choice([1, 2, 3, 3, 3, 3, 4, 5]), random.choice([0, 0, 1, 2]))
+    fleet, random = Fleet(), Random(seed)
+    operator = Operator.init(fleet, random, random.choice([1, 2, 3, 3, 3, 3, 4, 5]), random.choice([0, 0, 1, 2]))
     try:
         for _ in range(random.choice([0, 0, 1, 2])):
             edits.advance_ca(operator)
@@ -31,14 +31,14 @@ def run_history(seed: int) -> list[str]:
             _happen(operator, [ordinary_change] * 4 + [troubled_change] * 10 + RARE_EPISODES)
             operator.finish()
     except Exception as error:
-        error.add_note("\n".join(map(str, [*world.log, f"run_history({seed})"])))
+        error.add_note("\n".join(map(str, [*fleet.log, f"run_history({seed})"])))
         raise
     return operator.refusals
 
 
 def _happen(operator: Operator, events: list, times: int = 1) -> None:
     for event in operator.random.choices(events, k=times):
-        operator.world.log.append(event.__name__)
+        operator.fleet.log.append(event.__name__)
         event(operator)
 
 
@@ -90,7 +90,7 @@ def overlap_runs(operator: Operator) -> None:
 
 def _spare_servers(operator: Operator) -> list[str]:
     """Return one server's name, or none, without which the cluster keeps its quorum."""
-    operator.world.elect()
+    operator.fleet.elect()
     cluster, name = operator.cluster, edits.any_server(operator)
     return [name] if is_majority(cluster.connected.keys() - {number_of(name)}, cluster.voters) else []
 
@@ -116,7 +116,7 @@ def disk_is_wiped(operator: Operator) -> None:
 
 def machine_is_rebuilt(operator: Operator) -> None:
     for name in _spare_servers(operator):
-        operator.world.rebuild(operator.directory.lines[name].hosts[0])
+        operator.fleet.rebuild(operator.directory.lines[name].hosts[0])
 
 
 def python_is_upgraded(operator: Operator) -> None:
@@ -170,18 +170,18 @@ def use_stale_copy(operator: Operator) -> None:
     operator.finish()
     # An edit of a proxy's line changes no other bundle, so nothing tells the stale copy from the reverse edit.
     if any(stale.bundles[name].history != operator.directory.bundles[name].history for name in stale.members):
-        before, operator.directory = footprint(operator.world), stale
+        before, operator.directory = footprint(operator.fleet), stale
         if len(stale.voters) > 1 and operator.random.random() < 0.5:
             del stale.lines[operator.random.choice(stale.voters)]
             operator.flags.without = operator.random.choice([(), list(stale.lines)])
         operator.attempt()
-        assert footprint(operator.world) == before, "a stale directory was rolled out"
+        assert footprint(operator.fleet) == before, "a stale directory was rolled out"
 
 
 def race_with_colleague(operator: Operator) -> None:
     """Begin to roll out two clones with different edits together. One finishes, and the other changes nothing."""
     other = operator.directory.copy()
-    other.set(tuning=operator.world.unique("value"))
+    other.set(tuning=operator.fleet.unique("value"))
     _happen(operator, edits.COMBINABLE)
     runs, winners = {operator.steps(each): each for each in (operator.directory, other)}, []
     while runs:
@@ -220,20 +220,20 @@ def two_operators(operator: Operator, *, is_forced: bool = False) -> None:
             del last_actions[run]
         if Action.CLAIM not in last_actions.values() and random.random() < 0.3:
             advice.wait_for_claims(operator)
-    assert not any(each.claim.is_active for each in operator.world.hosts.values()), "a claim was left behind"
+    assert not any(each.claim.is_active for each in operator.fleet.hosts.values()), "a claim was left behind"
 
 
 def lose_all_data(operator: Operator) -> None:
     """Leave one sign that the cluster has run. Machines of 0.7.0 are stopped, or they would bootstrap by themselves."""
     sign = operator.random.choice(["installation", "backups", "deployed"])
-    for host in operator.world.hosts.values():
+    for host in operator.fleet.hosts.values():
         if host.owner == operator.directory.owner and host.number:
             host.lose_data()
             if not host.has_deployed_record:
                 host.stop()
     for name, line in operator.directory.members.items():
         if sign != "installation":
-            operator.world.rebuild(line.peer)
+            operator.fleet.rebuild(line.peer)
         operator.host(name).has_backups = sign == "backups"
     if sign != "deployed" and operator.random.random() < 0.5:
         operator.directory.record(None)
@@ -243,11 +243,11 @@ def lose_all_data(operator: Operator) -> None:
 
 
 def restore_on_new_machines(operator: Operator) -> None:
-    for host in operator.world.hosts.values():
+    for host in operator.fleet.hosts.values():
         if host.owner == operator.directory.owner and host.number:
             host.die()
     for name in operator.directory.members:
-        operator.directory.edit(name, hosts=(operator.world.new_host(),))
+        operator.directory.edit(name, hosts=(operator.fleet.new_host(),))
     operator.flags.restore = True
     _happen(operator, [nothing, kill_run])
 
@@ -276,17 +276,17 @@ def change_members_by_hand(operator: Operator) -> None:
     if [name] != operator.directory.voters and operator.random.random() < 0.5:
         operator.cluster.change(number_of(name), None)
     else:
-        number = int(operator.world.unique(""))
-        operator.cluster.change(number, Seat(Member(number, f"{operator.world.new_host()}:2888")))
+        number = int(operator.fleet.unique(""))
+        operator.cluster.change(number, Seat(Member(number, f"{operator.fleet.new_host()}:2888")))
 
 
 def copy_for_rehearsal(operator: Operator, members: int = 1) -> Operator:
     """Return the operator of a copied directory with so many members, on spare machines. It still lists the proxies."""
     copy = operator.directory.copy()
-    copy.owner = operator.world.unique("rehearsal")
-    spares = {name: Line((operator.world.new_host(),)) for name in list(copy.members)[:members]}
+    copy.owner = operator.fleet.unique("rehearsal")
+    spares = {name: Line((operator.fleet.new_host(),)) for name in list(copy.members)[:members]}
     copy.lines = spares | {name: line for name, line in copy.lines.items() if not number_of(name)}
-    rehearser = Operator(operator.world, copy, operator.random)
+    rehearser = Operator(operator.fleet, copy, operator.random)
     rehearser.flags.restore, rehearser.empty_trees_requested, rehearser.refusals = True, 0, operator.refusals
     return rehearser
 
@@ -305,11 +305,11 @@ def list_foreign_machines(operator: Operator) -> None:
     if operator.random.random() < 0.5:
         neighbour = rehearse_restore(operator)
     else:
-        neighbour = Operator.init(operator.world, operator.random, members=2, proxies=1)
+        neighbour = Operator.init(operator.fleet, operator.random, members=2, proxies=1)
         neighbour.finish()
     operator.finish()
     name = edits.any_server(neighbour)
-    listed_as = operator.random.choice([name, name, operator.world.unique("proxy-")])
+    listed_as = operator.random.choice([name, name, operator.fleet.unique("proxy-")])
     operator.directory.lines[listed_as] = neighbour.directory.lines[name]
     if operator.random.random() < 0.3:
         operator.directory.lines = dict(neighbour.directory.lines)

@@ -5,7 +5,7 @@ from __future__ import annotations
 from functools import lru_cache
 
 from tests.deploy.planner.directory import Bundle, Config, Directory, Keys, checksum, number_of
-from tests.deploy.planner.world import Disk, Host, StepFailed, World
+from tests.deploy.planner.fleet import Disk, Fleet, Host, StepFailed
 from znoded.deploy.installer.changes import Mode, Options, plan_changes
 from znoded.deploy.installer.facts import (
     HISTORY,
@@ -43,9 +43,9 @@ def _files(config: Config, keys: Keys, history: tuple[str, ...]) -> Files:
     return Files(_configuration(config), history, UNIT, (keys.issuer,), keys.trusted)
 
 
-def read_facts(world: World, bundle: Bundle, program: str, *, restore: bool) -> Machine:
-    host = world.at(bundle.config.hosts[0])
-    disk, cluster = host.disk, world.served_by(host)
+def read_facts(fleet: Fleet, bundle: Bundle, program: str, *, restore: bool) -> Machine:
+    host = fleet.at(bundle.config.hosts[0])
+    disk, cluster = host.disk, fleet.served_by(host)
     wanted = _files(bundle.config, bundle.keys, bundle.history)
     installed = host.config and _files(host.config, host.keys, host.history)
     data = Data(disk.is_used, disk.cluster_id, host.number if disk.is_used else None, disk.is_seed, disk.marks)
@@ -68,7 +68,7 @@ def read_facts(world: World, bundle: Bundle, program: str, *, restore: bool) -> 
         # systemd shows a crash loop as active at some moments.
         is_running=bool(host.process) or (host.is_crash_looping and host.starts % 2 == 0),
         is_peer_port_closed=bool(installed and host.number and not host.process),
-        running_peers=() if data.has_tree else tuple(filter(world.listens, peers)),
+        running_peers=() if data.has_tree else tuple(filter(fleet.listens, peers)),
         live_members=members_text(each.line for _, each in sorted(cluster.seats.items())) if asks else "",
         claim=host.claim,
     )
@@ -80,10 +80,10 @@ def _record(host: Host) -> Record:
     return Record(_configuration(host.recorded), UNIT, host.member_lists, host.is_restart_due, host.has_deployed_record)
 
 
-def install(world: World, directory: Directory, bundle: Bundle, options: Options) -> None:
-    host = world.at(bundle.config.hosts[0])
+def install(fleet: Fleet, directory: Directory, bundle: Bundle, options: Options) -> None:
+    host = fleet.at(bundle.config.hosts[0])
     try:
-        changes = plan_changes(read_facts(world, bundle, directory.program, restore=options.restore), options)
+        changes = plan_changes(read_facts(fleet, bundle, directory.program, restore=options.restore), options)
     except InstallError as error:
         raise StepFailed(f"the installer refuses: {error}") from error
     host.owner, host.keys, host.history, host.has_deployed_record = directory.owner, bundle.keys, bundle.history, True

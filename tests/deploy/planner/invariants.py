@@ -5,8 +5,8 @@ from __future__ import annotations
 from typing import NamedTuple
 
 from tests.deploy.planner.directory import Directory, Keys, machine_of, number_of
+from tests.deploy.planner.fleet import EMPTY, Cluster, Fleet
 from tests.deploy.planner.playbook import Run
-from tests.deploy.planner.world import EMPTY, Cluster, World
 from znoded.deploy.planner.steps import Action, Step
 
 
@@ -17,21 +17,21 @@ class Application(NamedTuple):
     port: int
     keys: Keys
 
-    def members_in(self, world: World, cluster: Cluster) -> list[str]:
+    def members_in(self, fleet: Fleet, cluster: Cluster) -> list[str]:
         """Return those of its hosts that are members."""
         disks = [each.disk for each in cluster.seats.values()]
-        return [name for name in self.hosts if world.at(name).disk in disks]
+        return [name for name in self.hosts if fleet.at(name).disk in disks]
 
-    def can_connect(self, world: World, cluster: Cluster) -> bool:
+    def can_connect(self, fleet: Fleet, cluster: Cluster) -> bool:
         return any(
-            world.at(name).accepts_client(name, self.port, self.keys) for name in self.members_in(world, cluster)
+            fleet.at(name).accepts_client(name, self.port, self.keys) for name in self.members_in(fleet, cluster)
         )
 
 
-def footprint(world: World, but: str = "") -> list[object]:
+def footprint(fleet: Fleet, but: str = "") -> list[object]:
     """Return all that a roll-out can change on installed machines and in clusters, except for one owner's."""
-    hosts = [each for each in world.hosts.values() if each.owner not in ("", but)]
-    clusters = [each for each in world.clusters.values() if each.owner != but]
+    hosts = [each for each in fleet.hosts.values() if each.owner not in ("", but)]
+    clusters = [each for each in fleet.clusters.values() if each.owner != but]
     return [
         [(each.config, each.keys, each.history, each.program, each.process, each.starts, each.disk) for each in hosts],
         [[seat.line for seat in each.seats.values()] for each in clusters],
@@ -50,18 +50,18 @@ class StepCheck:
 
     def __init__(self, run: Run, step: Step, application: Application | None) -> None:
         self._run, self._step, self._application = run, step, application
-        self._world, self._directory = run.world, run.directory
-        self._cluster = cluster = run.world.cluster_of(run.directory.owner)
-        self._foreign = footprint(run.world, but=run.directory.owner)
+        self._fleet, self._directory = run.fleet, run.directory
+        self._cluster = cluster = run.fleet.cluster_of(run.directory.owner)
+        self._foreign = footprint(run.fleet, but=run.directory.owner)
         self._backups = set(run.directory.backups.values())
         self._connected = set(cluster.connected) if cluster else set()
         self._starts = self._count_starts()
         self._ends_move_of_sole_voter = self._connected and _is_sole_voter_moving(cluster, step)
-        self._could_connect = self._connected and application and application.can_connect(run.world, cluster)
+        self._could_connect = self._connected and application and application.can_connect(run.fleet, cluster)
 
     def verify(self) -> None:
-        self._world.elect()
-        assert footprint(self._world, but=self._directory.owner) == self._foreign, "another cluster was touched"
+        self._fleet.elect()
+        assert footprint(self._fleet, but=self._directory.owner) == self._foreign, "another cluster was touched"
         assert self._backups <= set(self._directory.backups.values()), "a backup was lost"
         if self._connected:
             self._verify_quorum()
@@ -80,32 +80,32 @@ class StepCheck:
             assert others <= self._connected, "a server was restarted while a member was down"
 
     def _verify_application(self) -> None:
-        if not self._application.can_connect(self._world, self._cluster):
+        if not self._application.can_connect(self._fleet, self._cluster):
             staying = {machine_of(self._directory.lines[name].hosts[0]) for name in self._directory.voters}
             known = [name for name in self._application.hosts if machine_of(name) in staying]
             # Such as the rename of a sole voter, or a roll-out that replaces all machines but one.
-            knows_max_one_voter = sum(bool(self._world.at(name).process) for name in known) <= 1
+            knows_max_one_voter = sum(bool(self._fleet.at(name).process) for name in known) <= 1
             assert knows_max_one_voter, "applications are locked out"
 
 
-def verify_trees(world: World, owner: str, empty_trees_requested: int) -> None:
-    own = [each for each in world.clusters.values() if each.owner == owner]
+def verify_trees(fleet: Fleet, owner: str, empty_trees_requested: int) -> None:
+    own = [each for each in fleet.clusters.values() if each.owner == owner]
     assert sum(each.origin == EMPTY for each in own) <= empty_trees_requested, "an empty tree came unasked"
     assert sum(bool(each.leader) for each in own) <= 1, "the cluster was split"
 
 
-def verify_finished(world: World, directory: Directory) -> None:
+def verify_finished(fleet: Fleet, directory: Directory) -> None:
     """Check that the cluster and its machines are as the directory describes them."""
-    cluster = world.cluster_of(directory.owner)
+    cluster = fleet.cluster_of(directory.owner)
     assert {each.line for each in cluster.seats.values()} == set(directory.members.values()), "other members"
     assert cluster.voters == set(map(number_of, directory.voters)), "other voters"
     assert directory.deployment.cluster_id == cluster.id, "the cluster is not recorded"
     for name, bundle in directory.generated().items():
-        host = world.at(bundle.config.hosts[0])
+        host = fleet.at(bundle.config.hosts[0])
         if name not in directory.lines:
             assert bundle.is_retired, f"{name} is not retired"
             continue
-        assert world.served_by(host) is cluster, f"{name} does not serve"
+        assert fleet.served_by(host) is cluster, f"{name} does not serve"
         assert (host.config, host.keys, host.history) == (bundle.config, bundle.keys, bundle.history), "old files"
         assert host.program == directory.program, f"{name} has another program"
         assert not host.is_venv_broken, f"{name} would not start again"

@@ -9,9 +9,9 @@ from random import Random
 
 from tests.deploy.planner import advice
 from tests.deploy.planner.directory import Directory, Keys, Line
+from tests.deploy.planner.fleet import Cluster, Fleet, Host, StepFailed
 from tests.deploy.planner.invariants import Application, StepCheck, footprint, verify_finished, verify_trees
 from tests.deploy.planner.playbook import WAITS, Flags, Run
-from tests.deploy.planner.world import Cluster, Host, StepFailed, World
 from znoded.deploy.installer.facts import InstallError
 from znoded.deploy.planner.steps import Action, Step
 
@@ -21,8 +21,8 @@ PREPARATIONS = (Action.CLAIM, Action.BUILD, Action.GENERATE)
 
 
 class Operator:
-    def __init__(self, world: World, directory: Directory, random: Random) -> None:
-        self.world, self.directory, self.random = world, directory, random
+    def __init__(self, fleet: Fleet, directory: Directory, random: Random) -> None:
+        self.fleet, self.directory, self.random = fleet, directory, random
         self.flags = Flags()
         #: The directory after the last finished roll-out.
         self.committed = directory.copy()
@@ -32,33 +32,33 @@ class Operator:
         self._application: Application | None = None
 
     @classmethod
-    def init(cls, world: World, random: Random, members: int, proxies: int = 0) -> Operator:
+    def init(cls, fleet: Fleet, random: Random, members: int, proxies: int = 0) -> Operator:
         """Return the operator of a new directory with its own CA."""
         names = [f"member-{each + 1}" for each in range(members)] + [f"proxy-{each + 1}" for each in range(proxies)]
-        lines, ca = {name: Line((world.new_host(),)) for name in names}, world.unique("ca")
-        directory = Directory(world.unique("team"), Keys(ca, (ca,)), lines)
+        lines, ca = {name: Line((fleet.new_host(),)) for name in names}, fleet.unique("ca")
+        directory = Directory(fleet.unique("team"), Keys(ca, (ca,)), lines)
         directory.bundles = directory.generated()
-        return cls(world, directory, random)
+        return cls(fleet, directory, random)
 
     @property
     def cluster(self) -> Cluster | None:
-        return self.world.cluster_of(self.directory.owner)
+        return self.fleet.cluster_of(self.directory.owner)
 
     def host(self, name: str) -> Host:
-        return self.world.at(self.directory.lines[name].hosts[0])
+        return self.fleet.at(self.directory.lines[name].hosts[0])
 
     def steps(self, directory: Directory | None = None, flags: Flags | None = None) -> Iterator[Step]:
         """Run the playbook, and yield each step when it is done. A run that is abandoned keeps its claims."""
-        run = Run(self.world, directory or self.directory, flags or self.flags, self.random)
-        self.world.log.append((dict(run.directory.lines), run.directory.settings, vars(run.flags).copy()))
-        self.world.elect()
-        self.world.elapse()
+        run = Run(self.fleet, directory or self.directory, flags or self.flags, self.random)
+        self.fleet.log.append((dict(run.directory.lines), run.directory.settings, vars(run.flags).copy()))
+        self.fleet.elect()
+        self.fleet.elapse()
         try:
             for step in run.steps():
                 self._execute(run, step)
                 yield step
         except (InstallError, StepFailed) as error:
-            self.world.log.append(error)
+            self.fleet.log.append(error)
             run.release()
             raise
         run.release()
@@ -72,7 +72,7 @@ class Operator:
             run.execute(step)
         finally:
             check.verify()
-            verify_trees(self.world, self.directory.owner, self.empty_trees_requested)
+            verify_trees(self.fleet, self.directory.owner, self.empty_trees_requested)
 
     def roll_out(self) -> list[Step]:
         """Run the playbook once, to its end. Raises InstallError or StepFailed."""
@@ -99,10 +99,10 @@ class Operator:
         else:
             raise AssertionError("the advice leads to no finished roll-out")
         directory = self.directory
-        verify_finished(self.world, directory)
-        before = footprint(self.world)
+        verify_finished(self.fleet, directory)
+        before = footprint(self.fleet)
         assert {each.action for each in self.roll_out()} <= {Action.CLAIM, *WAITS}, "a repeat has work to do"
-        assert footprint(self.world) == before, "a repeat changes something"
+        assert footprint(self.fleet) == before, "a repeat changes something"
         hosts = tuple(directory.lines[name].hosts[0] for name in directory.members)
         self._application = Application(hosts, directory.settings.ports[-1], directory.keys)
         self.committed, self.flags = directory.copy(), Flags()

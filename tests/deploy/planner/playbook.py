@@ -7,8 +7,8 @@ from dataclasses import dataclass
 from random import Random
 
 from tests.deploy.planner.directory import Directory, number_of
+from tests.deploy.planner.fleet import Cluster, Fleet, Host, Seat, StepFailed
 from tests.deploy.planner.installer import install, read_facts, uninstall
-from tests.deploy.planner.world import Cluster, Host, Seat, StepFailed, World
 from znoded.deploy.installer.changes import Mode, Options
 from znoded.deploy.installer.facts import VOTER, Claim, Deployment, Peek
 from znoded.deploy.planner.backups import LATEST, kept_name
@@ -34,9 +34,9 @@ class Flags:
 
 
 class Run:
-    def __init__(self, world: World, directory: Directory, flags: Flags, random: Random) -> None:
-        self.world, self.directory, self.flags = world, directory, flags
-        self._id, self._random = world.unique("run"), random
+    def __init__(self, fleet: Fleet, directory: Directory, flags: Flags, random: Random) -> None:
+        self.fleet, self.directory, self.flags = fleet, directory, flags
+        self._id, self._random = fleet.unique("run"), random
 
     def steps(self) -> Iterator[Step]:
         """Yield what to `execute` next: a step on several machines in parts, in any order. Raises a refusal."""
@@ -57,9 +57,9 @@ class Run:
 
     def execute(self, step: Step) -> None:
         """Raises StepFailed."""
-        self.world.log.append((self._id, step.action.name, *step.servers))
+        self.fleet.log.append((self._id, step.action.name, *step.servers))
         if step.action in WAITS:
-            self.world.elapse()
+            self.fleet.elapse()
             if not self._has_ended(step):
                 raise StepFailed(f"in vain: {step}")
         elif step.action in ON_MACHINES:
@@ -70,12 +70,12 @@ class Run:
             self._in_directory(step)
 
     def release(self) -> None:
-        for host in self.world.hosts.values():
+        for host in self.fleet.hosts.values():
             if host.claim.run == self._id:
                 host.claim = Claim(self._id)
 
     def host(self, name: str) -> Host:
-        return self.world.at(self._bundles[name].config.hosts[0])
+        return self.fleet.at(self._bundles[name].config.hosts[0])
 
     def collect(self) -> State:
         directory, flags = self.directory, self.flags
@@ -86,12 +86,12 @@ class Run:
                 continue
             is_selected, machine = name not in flags.without, None
             if is_selected and not self.host(name).is_dead:
-                machine = read_facts(self.world, bundle, directory.program, restore=flags.restore)
+                machine = read_facts(self.fleet, bundle, directory.program, restore=flags.restore)
             is_deleted, serves = name not in directory.lines, self._probe(name)
             servers.append(Server(name, bundle.keys.names, members.get(name), is_deleted, is_selected, machine, serves))
         return State(
             tuple(servers),
-            {key: _report(self.world.clusters[key]) for key in {each.serves for each in servers} if key},
+            {key: _report(self.fleet.clusters[key]) for key in {each.serves for each in servers} if key},
             directory.settings.operators,
             directory.deployment,
             is_preview=self._bundles != directory.bundles,
@@ -111,7 +111,7 @@ class Run:
     def _probe(self, name: str) -> str:
         """Return the id of the cluster that answers at a server's wanted address, or at its installed one if known."""
         host = self.host(name)
-        if cluster := self.world.served_by(host):
+        if cluster := self.fleet.served_by(host):
             for config in [self._bundles[name].config] + [host.config] * (name not in self.flags.without):
                 if host.accepts_client(config.hosts[0], config.settings.ports[0], self.directory.keys):
                     return cluster.id
@@ -121,7 +121,7 @@ class Run:
         for server in self._state.servers:
             found = server.is_member and self._probe(server.name)
             if found and (found == self._plan.cluster_id or not (self._plan.cluster_id or server.is_deleted)):
-                return self.world.clusters[found], self.host(server.name)
+                return self.fleet.clusters[found], self.host(server.name)
         raise StepFailed("no member answers")
 
     def _connect_as_superuser(self) -> Cluster:
@@ -159,7 +159,7 @@ class Run:
             assert not self._state.is_preview, "a trial bundle is installed"
             keys_only = Options(Mode.KEYS, self.flags.force, join=True)
             options = keys_only if action is Action.KEYS else self._plan.options[name]
-            install(self.world, self.directory, self._bundles[name], options)
+            install(self.fleet, self.directory, self._bundles[name], options)
 
     def _change_member(self, action: Action, name: str) -> None:
         cluster, number = self._connect_as_superuser(), number_of(name)
@@ -184,7 +184,7 @@ class Run:
             self._connect_as_superuser()
             if LATEST in directory.backups:
                 directory.backups[kept_name(directory.backups, "today")] = directory.backups[LATEST]
-            directory.backups[LATEST] = self.world.unique("backup")
+            directory.backups[LATEST] = self.fleet.unique("backup")
 
 
 def _report(cluster: Cluster) -> Membership:

@@ -10,10 +10,10 @@ import pytest
 
 from tests.deploy.planner import advice, edits, histories, installer
 from tests.deploy.planner.directory import CRASHES, SERVES_NOBODY, number_of
+from tests.deploy.planner.fleet import EMPTY, RESTORED, Fleet, StepFailed
 from tests.deploy.planner.invariants import footprint
 from tests.deploy.planner.operator import Operator
 from tests.deploy.planner.playbook import Flags, Run
-from tests.deploy.planner.world import EMPTY, RESTORED, StepFailed, World
 from znoded.deploy.installer.changes import Options
 from znoded.deploy.installer.facts import LEARNER, VOTER, InstallError
 from znoded.deploy.planner.planner import plan
@@ -22,7 +22,7 @@ from znoded.deploy.planner.steps import Action
 
 
 def deployed(members: int = 3, proxies: int = 1) -> Operator:
-    operator = Operator.init(World(), Random(0), members, proxies)
+    operator = Operator.init(Fleet(), Random(0), members, proxies)
     operator.finish()
     return operator
 
@@ -68,11 +68,11 @@ def test_members_of_the_last_release_are_upgraded_one_at_a_time(release):
 
 def test_older_members_are_upgraded_only_once_all_are_stopped():
     operator = deployed_with("0.9.0")
-    members, before = list(operator.directory.members), footprint(operator.world)
+    members, before = list(operator.directory.members), footprint(operator.fleet)
     for flags in Flags(), Flags(force=True), Flags(without=members):
         with pytest.raises(InstallError, match=r"member-1 has znoded 0\.9\.0.* stop all .* upgrade to 0\.10\.0"):
             next(operator.steps(flags=flags))
-    assert footprint(operator.world) == before
+    assert footprint(operator.fleet) == before
     for name in "member-1", "member-2", "proxy-1":
         operator.host(name).stop()
     assert_refused(operator, "member-3 has znoded 0.9.0")
@@ -106,7 +106,7 @@ def test_a_clone_without_the_file_deployed_starts_no_empty_cluster():
     operator = deployed()
     operator.directory.record(None)
     for line in operator.directory.members.values():
-        operator.world.rebuild(line.peer)
+        operator.fleet.rebuild(line.peer)
     operator.host("member-2").has_backups = True
     assert_refused(operator, "none of these members has data")
 
@@ -123,7 +123,7 @@ def test_members_that_lost_all_data_wait_for_the_operators_choice(flag, origin):
     setattr(operator.flags, flag, True)
     operator.empty_trees_requested += flag == "bootstrap"
     operator.finish()
-    assert [each.origin for each in operator.world.clusters.values()] == [EMPTY, origin]
+    assert [each.origin for each in operator.fleet.clusters.values()] == [EMPTY, origin]
 
 
 @pytest.mark.parametrize("edit", [edits.rename_all_hosts, edits.move_client_port])
@@ -150,14 +150,14 @@ def test_a_step_of_a_new_ca_may_go_to_one_of_two_voters_unless_the_other_missed_
 
 def test_a_rebuilt_member_joins_those_that_the_limit_leaves_out():
     operator = deployed(proxies=0)
-    operator.world.rebuild(operator.directory.members["member-3"].peer)
+    operator.fleet.rebuild(operator.directory.members["member-3"].peer)
     operator.flags.without = ["member-1", "member-2"]
     assert servers_of(Action.START, operator) == ["member-3"]
     assert len(operator.cluster.connected) == 3
 
 
 def test_a_new_cluster_may_start_under_a_limit_if_the_other_voters_run():
-    operator = Operator.init(World(), Random(0), members=2)
+    operator = Operator.init(Fleet(), Random(0), members=2)
     operator.flags.without = ["member-1"]
     assert_refused(operator, "needs every voter")
     operator.flags.without = ()
@@ -207,10 +207,10 @@ def test_a_second_run_is_refused_until_the_first_falls_silent():
     assert_refused(operator, "Another roll-out")
     advice.wait_for_claims(operator)
     operator.roll_out()
-    before = footprint(operator.world)
+    before = footprint(operator.fleet)
     with pytest.raises(StepFailed, match="another run has claimed"):
         list(first)
-    assert footprint(operator.world) == before
+    assert footprint(operator.fleet) == before
 
 
 def test_a_broken_venv_is_rebuilt():
@@ -309,11 +309,11 @@ def test_a_proxy_follows_a_restore_on_new_machines():
     operator = deployed()
     histories.restore_on_new_machines(operator)
     operator.finish()
-    assert operator.world.served_by(operator.host("proxy-1")).origin == RESTORED
+    assert operator.fleet.served_by(operator.host("proxy-1")).origin == RESTORED
 
 
 def test_a_first_roll_out_that_stopped_finishes_with_other_members():
-    operator = Operator.init(World(), Random(0), members=3)
+    operator = Operator.init(Fleet(), Random(0), members=3)
     kill_after(Action.START, operator)
     edits.add_member(operator)
     operator.roll_out()
@@ -339,7 +339,7 @@ def test_a_proxy_that_knows_only_the_peers_of_a_reverted_edit_is_removed_by_hand
     steps = operator.steps()
     next(each for each in steps if each.action is Action.STOP)
     for name in operator.directory.lines.keys() - {"member-1"}:
-        installer.install(operator.world, operator.directory, operator.directory.bundles[name], Options(join=True))
+        installer.install(operator.fleet, operator.directory, operator.directory.bundles[name], Options(join=True))
     advice.wait_for_claims(operator)
     operator.directory.revert(operator.committed)
     assert_refused(operator, "proxy-1 .* belongs to another cluster.*--remove")
@@ -388,7 +388,7 @@ def test_servers_that_do_not_serve_restart_first_and_proxies_between_the_members
     operator.directory.edit("member-2", peer_port=2889)
     kill_after(Action.ADD, operator)
     edits.change_setting(operator)
-    state = Run(operator.world, operator.directory, operator.flags, operator.random).collect()
+    state = Run(operator.fleet, operator.directory, operator.flags, operator.random).collect()
     ((key, live),) = state.clusters.items()
     servers = tuple(replace(each, serves="" if each.name in ("member-3", "proxy-2") else key) for each in state.servers)
     live = {number: replace(each, is_up=True) for number, each in live.items()}
@@ -417,7 +417,7 @@ def test_a_promoted_learner_restarts_before_the_other_voters():
 
 def test_a_replaced_machine_gets_its_place_back():
     operator = deployed(members=2)
-    operator.directory.edit("member-2", hosts=(operator.world.new_host(),))
+    operator.directory.edit("member-2", hosts=(operator.fleet.new_host(),))
     kill_after(Action.WAIT_ROLE, operator)
     operator.directory.revert(operator.committed)
     assert servers_of(Action.REPLACE, operator) == ["member-2"]

@@ -7,9 +7,9 @@ from random import Random
 import pytest
 
 from tests.deploy.planner import advice, edits, histories
+from tests.deploy.planner.fleet import Fleet, StepFailed
 from tests.deploy.planner.operator import Operator
 from tests.deploy.planner.playbook import Flags
-from tests.deploy.planner.world import StepFailed, World
 from znoded.deploy.installer.facts import LEARNER, Claim, InstallError
 from znoded.deploy.planner.steps import Action
 
@@ -17,7 +17,7 @@ SEEDS = range(150)
 
 
 def deployed(members: int = 3, seed: int = 0) -> Operator:
-    operator = Operator.init(World(), Random(seed), members, proxies=1)
+    operator = Operator.init(Fleet(), Random(seed), members, proxies=1)
     operator.finish()
     return operator
 
@@ -111,7 +111,7 @@ def test_a_run_that_takes_no_vote_away_needs_no_access_outside_its_limit():
     for name in "proxy-1", "member-4":
         assert servers_of(Action.RESTART, limited(operator, name, access="")) == {name}
     operator.host("member-3").die()
-    operator.directory.edit("member-3", hosts=(operator.world.new_host(),))
+    operator.directory.edit("member-3", hosts=(operator.fleet.new_host(),))
     assert servers_of(Action.REPLACE, limited(operator, "member-3", access="")) == {"member-3"}
 
 

@@ -23,7 +23,7 @@ from znoded.zab_raft.peers.handshake import Hello, Purpose, Refused
 from znoded.zab_raft.peers.peers import Peers
 
 if TYPE_CHECKING:
-    from tests.methods.simulation.network import Network
+    from tests.methods.simulation.network import SimulatedNetwork
 
 #: Has a process do something, after all that was posted before.
 Post = Callable[[Process, Callable[[], None]], None]
@@ -76,7 +76,7 @@ class End:
 class Admission(Peers):
     """The product's `Peers` for one simulated process, without links: it only does handshakes, bootstrap and joins."""
 
-    def __init__(self, network: Network, process: Process, host: int, *arguments: Any, **named: Any) -> None:
+    def __init__(self, network: SimulatedNetwork, process: Process, host: int, *arguments: Any, **named: Any) -> None:
         chance = network.world.chance
         super().__init__(*arguments, **named, random_bytes=chance.randbytes, connect=self._connect)
         self._random = chance.random

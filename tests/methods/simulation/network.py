@@ -48,7 +48,7 @@ class Weather:
         self.repeat = 0.0
 
 
-class Network:
+class SimulatedNetwork:
     """The hosts, their addresses, and the network faults between them. `cuts` holds (sender, receiver) pairs of hosts.
 
     A member's host has the member's number. A process on a copy of its data directory runs on another host.
@@ -292,7 +292,7 @@ class WorldPeers:
     #: Called with the raft id when a link has opened.
     on_opened: Callable[[int], None]
 
-    def __init__(self, network: Network, process: Process, admission: Admission, handler: PeerHandler) -> None:
+    def __init__(self, network: SimulatedNetwork, process: Process, admission: Admission, handler: PeerHandler) -> None:
         self.network = network
         self.process = process
         self.admission = admission

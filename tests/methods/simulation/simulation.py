@@ -32,7 +32,7 @@ from tests.methods.simulation.laws import simulated
 from tests.methods.simulation.line import Line
 from tests.methods.simulation.linearizability import Register, is_linearizable, operations
 from tests.methods.simulation.machine import Machine, quick_directory
-from tests.methods.simulation.network import Network, WorldPeers
+from tests.methods.simulation.network import SimulatedNetwork, WorldPeers
 from tests.methods.simulation.one_quorum import OneQuorum
 from tests.methods.simulation.operator import Operator, has_operations
 from tests.methods.simulation.proxies import Proxies, Server, has_proxies
@@ -101,7 +101,7 @@ class Simulation:
         self.reference = Reference(self._order.admitted, self._session_ended, lambda: self.world.now_s)
         self.sessions = SessionWitness(self)
         self.clocks, self.versions = Clocks(self), Versions(self)
-        self.network = Network(self.world, self._frame_sent, self._frame_received)
+        self.network = SimulatedNetwork(self.world, self._frame_sent, self._frame_received)
         #: The clients ask for nothing more by themselves.
         self.is_quiet = False
         self.proxies = Proxies(self, self.may_have_proxies and has_proxies(seed))

@@ -24,7 +24,7 @@ IPS = {"zk1": ["192.0.2.1"], "zk2": ["192.0.2.2", "192.0.2.3"], "alias": ["192.0
 SERVING = Finding(PortState.ZOOKEEPER, "serves")
 
 
-class Network(dict):
+class TableProber(dict):
     """A prober that answers from this table, by address."""
 
     async def identify(self, address):
@@ -39,22 +39,22 @@ class Network(dict):
         return succeed(IPS.get(host, []))
 
 
-def ports_of(network, phase=Phase.OWN, ensemble=None, announced=(), listed=(), leads=True):
+def ports_of(prober, phase=Phase.OWN, ensemble=None, announced=(), listed=(), leads=True):
     migration = phase and Migration(phase, servers=encode_servers(SERVERS))
     config = replace(Config(), migrate=ensemble and MigrateConfig("zoo.cfg", listed))
     follower = ensemble and SimpleNamespace(ensemble=ensemble, link=announced and SimpleNamespace(servers=announced))
     return OldPorts(
-        SimpleNamespace(tree=SimpleNamespace(migration=migration), config=config), follower, network, lambda: leads
+        SimpleNamespace(tree=SimpleNamespace(migration=migration), config=config), follower, prober, lambda: leads
     )
 
 
 def test_the_addresses_of_the_file_the_cluster_the_link_and_the_list_are_all_probed():
     announced = [OldServer(2, "other:2888"), OldServer(4, "zk4:2888", False, ("zk4:2181",))]
     ensemble = OldEnsemble((OldServer(1, "moved:2888", False, ("moved:2181",)),))
-    network = Network(
+    prober = TableProber(
         {"moved:2181": SERVING, "zk2:2181": Finding(PortState.OTHER, "odd"), "x:1": SERVING._replace(is_tls=True)}
     )
-    ports = ports_of(network, ensemble=ensemble, announced=announced, listed=("zk1:2181", "x:1"))
+    ports = ports_of(prober, ensemble=ensemble, announced=announced, listed=("zk1:2181", "x:1"))
     assert [each.peer for each in ports.servers] == ["moved:2888", "zk2:2888", "zk3:2888", "zk4:2888"]
     assert ports.addresses == ["moved:2181", "zk1:2181", "zk2:2181", "zk3:2181", "zk4:2181", "x:1"]
     assert result_of(ports.scan()) == PortScan(
@@ -62,31 +62,31 @@ def test_the_addresses_of_the_file_the_cluster_the_link_and_the_list_are_all_pro
         serving={"moved:2181": False, "x:1": True},
         addresses_known=["zk1:2181", "x:1"],
     )
-    assert result_of(ports_of(network, phase=None).scan()) == PortScan(addresses_needed=1)
+    assert result_of(ports_of(prober, phase=None).scan()) == PortScan(addresses_needed=1)
 
 
 def test_a_shared_port_stands_for_all_servers_unless_it_has_an_interface_of_its_own():
     hosts = ("zk1", "zk2", "zk3")
     for interface, known in {"": hosts, "zk3": hosts, "alias": hosts, "front": ["front"], "lost": ["lost"]}.items():
         shared = SharedPort(7, hosts, interface), SharedPort(8, ("zk1",))
-        sight = result_of(ports_of(Network(), ensemble=OldEnsemble((), shared_ports=shared)).scan())
+        sight = result_of(ports_of(TableProber(), ensemble=OldEnsemble((), shared_ports=shared)).scan())
         assert sight == PortScan(addresses_needed=4, addresses_known=[*(f"{host}:7" for host in known), "zk1:8"])
 
 
 def test_only_the_open_quorum_port_of_a_voter_shows_a_leader():
     for address, is_leader in {"zk1:2888": True, "zk2:2888": True, "zk3:2888": False, "zk1:2181": False}.items():
-        assert result_of(ports_of(Network({address: SERVING})).has_leader()) == is_leader
+        assert result_of(ports_of(TableProber({address: SERVING})).has_leader()) == is_leader
 
 
 def test_each_client_is_named_with_its_own_server():
-    ports = ports_of(Network(zk1={5: "a", 6: "b"}, zk2={7: "c"}))
+    ports = ports_of(TableProber(zk1={5: "a", 6: "b"}, zk2={7: "c"}))
     assert result_of(ports.clients_at(iter(["zk1", "zk2"]))) == {5: ("a", "zk1"), 6: ("b", "zk1"), 7: ("c", "zk2")}
 
 
 @pytest.mark.parametrize(("phase", "leads"), [(Phase.OWN, False), *((each, True) for each in (None, *Phase))])
 def test_only_the_leader_raises_the_alarm_and_only_while_the_cluster_orders_writes(phase, leads):
-    network = Network({"zk1:2181": Finding(PortState.UNREACHABLE, f"{UNREACHABLE} (off)"), "zk2:2181": SERVING})
-    ports, count = ports_of(network, phase, OldEnsemble(SERVERS), leads=leads), int(leads and phase is Phase.OWN)
+    prober = TableProber({"zk1:2181": Finding(PortState.UNREACHABLE, f"{UNREACHABLE} (off)"), "zk2:2181": SERVING})
+    ports, count = ports_of(prober, phase, OldEnsemble(SERVERS), leads=leads), int(leads and phase is Phase.OWN)
     with capturedLogs() as events:
         result_of(ports.watch())
     logged = [formatEvent(each) for each in events if each["log_namespace"].startswith("znoded.")]
@@ -94,10 +94,10 @@ def test_only_the_leader_raises_the_alarm_and_only_while_the_cluster_orders_writ
 
 
 def test_an_unidentified_port_is_an_alarm_after_six_probes_in_a_row():
-    network, alarms = Network(), []
-    ports = ports_of(network)
+    prober, alarms = TableProber(), []
+    ports = ports_of(prober)
     for text in [UNIDENTIFIED] * 5 + [""] + [UNIDENTIFIED] * 7:
-        network["zk1:2181"] = Finding(PortState.OTHER, text)
+        prober["zk1:2181"] = Finding(PortState.OTHER, text)
         result_of(ports.watch())
         alarms.append(len(ports.alarming))
     assert alarms == [0] * 11 + [1, 1]

@@ -17,7 +17,7 @@ from tests.zab_raft.journal import application_of
 from tests.zab_raft.pump import PumpReactor
 from tests.zab_raft.replica.hand_over import hand_over
 from tests.zab_raft.replica.journal import CellJournal, command, member, membership_command
-from tests.zab_raft.replica.network import AttachedPeers, Network
+from tests.zab_raft.replica.network import AttachedPeers, MemoryNetwork
 from znoded.common.feature_level import Level
 from znoded.zab_raft.core.configuration import Configuration
 from znoded.zab_raft.membership.members import Membership
@@ -237,7 +237,7 @@ class Cell:
         self.checkpoint_bytes = checkpoint_bytes
         self.log_tail_bytes = log_tail_bytes
         self.reactor = PumpReactor()
-        self.network = Network(self.reactor)
+        self.network = MemoryNetwork(self.reactor)
         self.membership = Membership.initial(member(number) for number in range(1, members + 1))
         self.table = Table(
             bytes(32),

@@ -24,7 +24,7 @@ from znoded.zab_raft.peers.wire import FrameKind, FrameRecord
 DELAY_S = 0.001
 
 
-class Network:
+class MemoryNetwork:
     """Connects the members, injects network faults, and records the frames that they send."""
 
     def __init__(self, reactor: PumpReactor) -> None:
@@ -80,7 +80,7 @@ class Network:
 class Connection:
     """A TCP connection between two protocols. It times out as soon as it has to carry something across a cut."""
 
-    def __init__(self, network: Network, way: tuple[int, int], dialled: Any, incoming: Any) -> None:
+    def __init__(self, network: MemoryNetwork, way: tuple[int, int], dialled: Any, incoming: Any) -> None:
         self.way = way
         self.incoming = incoming
         self._network = network
@@ -132,9 +132,9 @@ class Transport(StringTransport):
 
 
 class AttachedPeers(Peers):
-    """The product's `Peers`, listening on a `Network` instead of a socket."""
+    """The product's `Peers`, listening on a `MemoryNetwork` instead of a socket."""
 
-    def __init__(self, network: Network, identity: Identity, path: str, handler: PeerHandler) -> None:
+    def __init__(self, network: MemoryNetwork, identity: Identity, path: str, handler: PeerHandler) -> None:
         super().__init__(
             network.reactor,
             "",

@@ -5,7 +5,7 @@ from itertools import count
 
 from tests.contract.locks.libraries.base import ADDRESS, CONFIG
 from tests.contract.locks.replies import each_reply, traffic
-from tests.contract.locks.world import (
+from tests.contract.locks.shared_servers import (
     ACL,
     CHROOT,
     DEADLINE_S,

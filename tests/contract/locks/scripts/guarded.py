@@ -7,7 +7,7 @@ import pytest
 from tests.contract.locks.libraries.base import LONG_S, Lost
 from tests.contract.locks.replies import each_reply
 from tests.contract.locks.scripts.locks import Contest, cancel_as_an_operator
-from tests.contract.locks.world import ACL, READ_ONLY, SHORT_S, refused
+from tests.contract.locks.shared_servers import ACL, READ_ONLY, SHORT_S, refused
 from tests.recipes.proxy import Proxy
 from tests.support.waiting import InThread, wait_until
 from znoded.recipes import Standing

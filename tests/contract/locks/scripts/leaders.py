@@ -2,7 +2,7 @@
 
 from tests.contract.locks.libraries.base import IDENTIFIER
 from tests.contract.locks.replies import each_reply
-from tests.contract.locks.world import ACL, CHROOT, LOGIN, MISSING_CHROOT, OPERATOR_ONLY, SHORT_S, refused
+from tests.contract.locks.shared_servers import ACL, CHROOT, LOGIN, MISSING_CHROOT, OPERATOR_ONLY, SHORT_S, refused
 from tests.support.waiting import wait_until
 
 

@@ -9,7 +9,7 @@ from contextlib import ExitStack, suppress
 
 from tests.contract.locks.libraries.base import ELECTION, LONG_S
 from tests.contract.locks.replies import each_reply
-from tests.contract.locks.world import (
+from tests.contract.locks.shared_servers import (
     ACL,
     CHROOT,
     DEADLINE_S,
@@ -48,12 +48,12 @@ class Contest:
                     self.holder.call.result()
 
     def new_rival(self):
-        return FencedLock(self.case.world.client, self.path, "rival", grace_s=LONG_S)
+        return FencedLock(self.case.shared.client, self.path, "rival", grace_s=LONG_S)
 
     def stats(self):
         """Return the stat of each znode that is not a rival's, by its path."""
         stats = {(path := f"{self.path}/{name}"): self.ask("exists", path) for name in self.case.children()}
-        rival = wait_until(lambda: self.case.world.client.client_id)[0]
+        rival = wait_until(lambda: self.case.shared.client.client_id)[0]
         return {path: stat for path, stat in stats.items() if stat and stat.ephemeralOwner != rival}
 
     def znodes(self):
@@ -175,7 +175,7 @@ def a_step_in_an_outage_leaves_the_lock_held_or_free(case, step):
     contest.take_step()
     if step in ("withdraw", "release"):
         contest.wait_for_call()
-    wait_until(lambda: not case.world.client.connected)
+    wait_until(lambda: not case.shared.client.connected)
     yield
     contest.check_step(must_hold=step == "grant")
 
@@ -384,7 +384,7 @@ def cancel_as_an_operator(contest, target):
     if target == "znode":
         contest.ask("delete", path)
     else:
-        contest.case.world.servers.expire_session(stat.ephemeralOwner)
+        contest.case.shared.servers.expire_session(stat.ephemeralOwner)
 
 
 def a_holder_learns_that_an_operator_has_cancelled_it(case, target):

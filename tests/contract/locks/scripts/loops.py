@@ -11,7 +11,7 @@ from kazoo.exceptions import KazooException, NoNodeError
 
 from tests.contract.locks.libraries.base import ENDED, LONG_S, RUNS, SHARDS, STOPS
 from tests.contract.locks.replies import each_reply
-from tests.contract.locks.world import (
+from tests.contract.locks.shared_servers import (
     ACL,
     CHROOT,
     DEADLINE_S,
@@ -57,7 +57,7 @@ class Team:
 
     def znodes(self, path=None):
         """Return the stat of the case's path and of each znode below it, or those of another path."""
-        client = self.case.world.client
+        client = self.case.shared.client
 
         def walk(path):
             with suppress(NoNodeError):
@@ -116,7 +116,7 @@ class Team:
         self.check_empty()
 
     def delete_contenders(self):
-        transaction = self.case.world.client.transaction()
+        transaction = self.case.shared.client.transaction()
         for lock in self.locks:
             for path in self.ephemerals(lock):
                 transaction.delete(path)
@@ -227,7 +227,7 @@ def tasks_begin_again_after_each_of_several_losses(case, target):
             team.delete_contenders()
         else:
             for session in {stat.ephemeralOwner for stat in team.ephemerals().values()}:
-                case.world.servers.expire_session(session)
+                case.shared.servers.expire_session(session)
         team.check_begins_again(tokens)
     team.check_leaves()
 

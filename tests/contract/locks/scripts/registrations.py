@@ -6,7 +6,7 @@ from kazoo.exceptions import NoNodeError
 
 from tests.contract.locks.libraries.base import ADDRESS, PORT
 from tests.contract.locks.replies import each_reply
-from tests.contract.locks.world import (
+from tests.contract.locks.shared_servers import (
     ACL,
     CHROOT,
     DEADLINE_S,
@@ -56,7 +56,7 @@ class Instance:
     def payloads(self):
         """Return the payload of the instance in a list, which is empty unless it is in service."""
         with suppress(NoNodeError):
-            stored = decode("", self.case.world.client.retry(self.case.world.client.get, self.znode)[0])
+            stored = decode("", self.case.shared.client.retry(self.case.shared.client.get, self.znode)[0])
             return [stored.instance.payload] * stored.is_in_service
         return []
 
@@ -141,7 +141,7 @@ def a_start_in_an_outage_returns_and_registers_later(case):
 
 def an_instance_returns_after_an_operator_has_expired_it(case):
     instance = Instance(case, timeout_s=SHORT_S)
-    case.world.servers.expire_session(instance.first.ephemeralOwner)
+    case.shared.servers.expire_session(instance.first.ephemeralOwner)
     assert instance.check_listed().ephemeralOwner != instance.first.ephemeralOwner
     instance.check_leaves()
 
@@ -159,7 +159,7 @@ def a_start_survives_the_loss_of_each_reply(case):
     for loss in each_reply(case):
         instance.check_leaves()
         with suppress(NoNodeError):  # the server deletes an empty container too
-            case.world.client.retry(case.world.client.delete, case.path)  # creating it takes further requests
+            case.shared.client.retry(case.shared.client.delete, case.path)  # creating it takes further requests
         with loss:
             instance.start()
         instance.check_listed()

@@ -1,6 +1,6 @@
 """Models machines, and the clusters that their servers form. It knows nothing of plans.
 
-A server that was just started, or a voter that was just added, counts only after `World.elapse`.
+A server that was just started, or a voter that was just added, counts only after `Fleet.elapse`.
 """
 
 from __future__ import annotations
@@ -150,7 +150,7 @@ def is_majority(numbers, voters: set[int]) -> bool:
     return len(voters.intersection(numbers)) > len(voters) // 2
 
 
-class World:
+class Fleet:
     def __init__(self) -> None:
         self.hosts: dict[str, Host] = defaultdict(Host)
         self.clusters: dict[str, Cluster] = {}

@@ -28,7 +28,7 @@ LOGIN, ACL, CHROOT = "auth|login|SASL", "no_?auth|ACL", "chroot"
 MISSING_CHROOT = "/missing/chroot"
 
 
-class World:
+class SharedServers:
     """One server or a cluster of three, and an operator's `client`, whose session outlasts the test."""
 
     def __init__(self, stack, directory, members, min_timeout_s):
@@ -52,14 +52,14 @@ class World:
 class Case:
     """One recipe of one library, on a path of its own. It reaches the members through relays of its own."""
 
-    def __init__(self, world, make_library, uses_api, recipe):
-        self.world, self.ask, self.recipe, self._make_library = world, world.ask, recipe, make_library
+    def __init__(self, shared, make_library, uses_api, recipe):
+        self.shared, self.ask, self.recipe, self._make_library = shared, shared.ask, recipe, make_library
         self.stack = ExitStack()
         self.relays = [
-            world.stack.enter_context(Proxy(each.api_port if uses_api else each.port)) for each in world.members
+            shared.stack.enter_context(Proxy(each.api_port if uses_api else each.port)) for each in shared.members
         ]
-        self.path = f"/case-{next(world.numbers)}"
-        self.cache_file = world.directory / f"{self.path[1:]}.json"
+        self.path = f"/case-{next(shared.numbers)}"
+        self.cache_file = shared.directory / f"{self.path[1:]}.json"
         self.ask("ensure_path", self.path)
 
     def open(self, chroot="", **options):
@@ -71,15 +71,15 @@ class Case:
 
     def open_peer(self):
         """Return the Kazoo recipes on the operator's client, which no fault of the relays and no ACL meets."""
-        peer = OnClient(self.world.client, Options(self.world.servers.hosts, self.path, self.recipe, self.cache_file))
+        peer = OnClient(self.shared.client, Options(self.shared.servers.hosts, self.path, self.recipe, self.cache_file))
         self.stack.callback(peer.close)
         return peer
 
     @contextmanager
     def at_the_leader(self):
         """Keep new connections from the other members, so that a fault of the leader meets this case."""
-        for relay, member in zip(self.relays, self.world.members, strict=True):
-            if member is not self.world.leader:
+        for relay, member in zip(self.relays, self.shared.members, strict=True):
+            if member is not self.shared.leader:
                 relay.cut()
         yield
         self.network(Proxy.mend)

@@ -52,7 +52,7 @@ def late(time_s=math.inf):
 
 
 def in_thirds(data):
-    """For `World.pieces`: each response arrives in three reads."""
+    """For `ApiTestbed.pieces`: each response arrives in three reads."""
     return [data[len(data) * number // 3 : len(data) * (number + 1) // 3] for number in range(3)]
 
 
@@ -207,7 +207,7 @@ def _http_response(status, body):
     return b"HTTP/1.1 %d Status\r\nContent-Length: %d\r\n\r\n%s" % (status, len(body), body)
 
 
-class World:
+class ApiTestbed:
     """A server, its members `a`, `b` and `c`, and a process with a client that asks them in that order.
 
     It is a context manager. An exception that ends a background task, or that the server logs, fails the test.
