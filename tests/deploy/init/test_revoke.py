@@ -50,6 +50,11 @@ def test_a_key_stays_revoked_through_renewals_and_its_name_gets_a_new_one(direct
         assert (revokes(folder, first), revokes(folder, new)) == (True, False)
 
 
+def test_without_bundles_it_says_not_to_overwrite_the_list_of_another_ca(tmp_path, capsys):
+    assert certs(tmp_path, "--hosts a --clients app") == certs(tmp_path, "--revoke app") == 0
+    assert capsys.readouterr().out.endswith("of another CA, append this one to it instead.\nNone needs a restart.\n")
+
+
 def test_a_bad_name_or_a_second_command_revokes_nothing(directory):
     for arguments in "app,nobody", "ca", "both", ",", "app --renew":
         assert certs(directory, f"--revoke {arguments}") != 0

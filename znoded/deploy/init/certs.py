@@ -154,12 +154,12 @@ def _revoke(directory: Path, named: list[str]) -> None:
         click.echo(f"{directory / LIST_FILE} is in every bundle. Roll out, or run install.sh on each member and proxy.")
     else:
         click.echo(f"Copy {directory / LIST_FILE} to each member and proxy, into the directory of its CA file.")
+        click.echo(f"Where {LIST_FILE} has the list of another CA, append this one to it instead.")
+    click.echo("None needs a restart.")
     if pki.path(CA, "previous").exists():  # not a refusal: the new keys may have leaked too
         raise click.ClickException(
             "only the new keys are revoked: the keys from before `--new-ca sign` stay valid until `--new-ca finish`"
         )
-        click.echo(f"Where {LIST_FILE} has the list of another CA, append this one to it instead.")
-    click.echo("None needs a restart.")
 
 
 def _revoked_message(directory: Path, name: str) -> str:
