@@ -67,6 +67,10 @@ RELEASED = {
         "peer frames": "TELL=34 TRANSFER=35",
         "feed frames": "TELL=33",
     },
+    8: {
+        "features": "INHERITED_ACLS CONTAINER_PARENTS LAST_SEQUENCE_NUMBER DELAY_IGNORES_PERSISTENT SESSION_ENDINGS "
+        "REPORT_GRACE"
+    },
 }
 #: These declare no level in the code. Whoever adds a number must send it only to a member that supports it.
 RELEASED_NUMBERS = {

@@ -1,7 +1,7 @@
 """The feature levels of releases."""
 
 #: The level that each release has added, by its minor number. 0.7 to 0.9 have added none.
-NEW_LEVELS = {1: 1, 2: 2, 3: 3, 4: 4, 5: 5, 6: 6, 10: 7}
+NEW_LEVELS = {1: 1, 2: 2, 3: 3, 4: 4, 5: 5, 6: 6, 10: 7, 11: 8}
 
 
 def level_of(version: str) -> int:
