@@ -94,6 +94,13 @@ def test_the_target_gets_its_own_login_and_never_the_sources_token(source, targe
     assert [any(b"Bearer" in body for _, body in each.requests) for each in (source, target)] == [True, False]
 
 
+def test_the_target_lists_an_incoming_tenant_although_nobody_may_read_its_policy(target, move):
+    target.before("/tenant-move/activate", KeyboardInterrupt)
+    assert move().status > 0
+    done = at(target, "tenant", "list", "--json")
+    assert (done.status, done.err, json.loads(done.out)["shop"]["move"]["phase"]) == (0, "", "incoming")
+
+
 def test_an_abort_thaws_the_source_without_the_target_and_a_second_cleans_up(source, target, move, interrupted):
     assert target.admin_url in at(source, "set", "/shop/a", "new").err
     assert target.admin_url not in at(source, "get", "/shop/absent").err

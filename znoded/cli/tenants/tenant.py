@@ -100,7 +100,7 @@ def list_(connection: Connection, as_json: bool) -> int:
     Exits with 1 if there is a policy that you may not read.
     """
     policies: dict[str, Fields] = {}
-    denied_count = 0
+    denied: set[str] = set()
     with connection.open() as client, errors_for(ROOT):
         try:
             names = sorted(connection.result(client.get_children_async(ROOT)))
@@ -112,18 +112,19 @@ def list_(connection: Connection, as_json: bool) -> int:
             except exceptions.NoNodeError:
                 continue
             except exceptions.NoAuthError:
-                denied_count += 1
+                denied.add(name)
             except click.ClickException as error:
                 warn(f"{ROOT}/{name} is ignored: {error.message}")
         moves = _moves(connection, client)
+    denied -= {name for name, notice in moves.items() if notice["phase"] != Phase.FROZEN}  # hidden from everybody
     shown = {name: policies.get(name, {}) for name in sorted({*policies, *moves})}
     if as_json:
         print_json({name: fields | ({"move": moves[name]} if name in moves else {}) for name, fields in shown.items()})
     else:
         _print_tenants(shown, moves)
-    if denied_count:
-        warn(f"{denied_count} of {len(names)} are not shown; --auth names an admin or the superuser")
-    return int(denied_count > 0)
+    if denied:
+        warn(f"{len(denied)} of {len(names)} are not shown; --auth names an admin or the superuser")
+    return int(bool(denied))
 
 
 def _print_tenants(shown: dict[str, Fields], moves: dict[str, Fields]) -> None:
