@@ -56,10 +56,11 @@ def pytest_collection(session):
 
 
 @pytest.hookimpl(hookwrapper=True)
-def pytest_make_collect_report():
+def pytest_make_collect_report(collector):
     """Fail the collection of a file that has a wrong `tier` marker."""
     report = (yield).get_result()
-    if mistakes := set(mistakes_in([each for each in report.result if isinstance(each, pytest.Function)])):
+    items = [each for each in report.result if each.parent is collector and isinstance(each, pytest.Function)]
+    if mistakes := set(mistakes_in(items)):
         report.outcome, report.longrepr = "failed", "\n".join(sorted(mistakes))
 
 

@@ -110,9 +110,9 @@ def collect(tmp_path):
         "        print(f'\\n{item.name} is in {table.tier_of(item)}')\n"
     )
 
-    def collect(text, *options):
+    def collect(text, options=(".",)):
         (tmp_path / "test_example.py").write_text(text)
-        command = [sys.executable, "-m", "pytest", "-p", "pytest_timeout", "--collect-only", "-qq", ".", *options]
+        command = [sys.executable, "-m", "pytest", "-p", "pytest_timeout", "--collect-only", "-qq", *options]
         environment = os.environ | {"PYTHONPATH": str(ROOT), "PYTEST_DISABLE_PLUGIN_AUTOLOAD": "1"}
         return subprocess.run(command, cwd=tmp_path, env=environment, capture_output=True, text=True, check=False)
 
@@ -131,7 +131,8 @@ def test_the_narrowest_marker_decides(collect):
         "test_one": "servers",
         "test_other": CI,
     }
-    assert re.findall(r"(\S+) is in", collect(EXAMPLE, "--tier=crash").stdout) == ["test_cases[new-x]"]
+    assert re.findall(r"(\S+) is in", collect(EXAMPLE, ["--tier=crash"]).stdout) == ["test_cases[new-x]"]
+    assert collect(EXAMPLE, ["test_example.py::test_cases[new-x]"]).returncode == pytest.ExitCode.OK
 
 
 @pytest.mark.tier("ci")
