@@ -10,7 +10,6 @@ from twisted.internet.defer import Deferred
 from twisted.internet.task import Clock
 
 from tests.support.blocking_threads import blocking_threads
-from znoded.common.feature_level import CURRENT, Level
 from znoded.config import parse
 from znoded.member.file_membership import RETRY_S, TICK_S, FileMembership
 from znoded.member.operator_changes import Cause, ChangeFailed
@@ -27,11 +26,10 @@ class Start:
     leads = reaches_leader = True
     placement, configuration, file_reports = SimpleNamespace(avoided=""), SimpleNamespace(voters={1}), dict
 
-    def __init__(self, numbers, lines=ONE, level=CURRENT, reconfig=False):
+    def __init__(self, numbers, lines=ONE, reconfig=False):
         members = {str(n): {"peer": f"h{n}:2888"} for n in numbers}
         config = parse({"data_dir": str(Path.cwd()), "cluster": {"members": members}, "tree": {"reconfig": reconfig}})
-        self.membership = self.initial_membership = Membership.initial(parse_members(lines))
-        self.directory = SimpleNamespace(meta=SimpleNamespace(level=level))
+        self.membership = Membership.initial(parse_members(lines))
         state = SimpleNamespace(config=config, tree=SimpleNamespace(config_version=VERSION, options=config.tree))
         self.clock, self.changes = Clock(), []
         FileMembership(state, self, self, self.clock, "zoo.cfg").start()
@@ -64,9 +62,8 @@ def test_an_edit_is_proposed_once_and_again_a_while_after_a_refusal():
     assert start.changes == [([1, 2], VERSION)] * 2
 
 
-@pytest.mark.parametrize(("level", "changes"), [(Level.BASE, [([1, 2], VERSION)]), (CURRENT, [])])
-def test_without_a_record_only_the_first_releases_file_counts_as_edited(level, changes):
-    assert Start([1, 2], level=level).changes == changes
+def test_without_a_record_the_file_does_not_count_as_edited():
+    assert Start([1, 2]).changes == []
 
 
 def test_an_edit_does_not_count_if_the_record_is_unwritable_or_corrupt(monkeypatch):

@@ -13,7 +13,6 @@ from twisted.internet.defer import CancelledError, Deferred
 from twisted.logger import Logger
 
 from znoded.common.addresses import Address, is_wildcard, with_port
-from znoded.common.feature_level import Level
 from znoded.config.dynamic_file import DynamicFile
 from znoded.member.membership import configured_membership
 from znoded.member.operator_changes import ChangeFailed, OperatorChanges
@@ -89,10 +88,7 @@ class FileMembership:
     def start(self) -> None:
         """Start the timer that compares the configured members with the membership, and reports them to the leader."""
         self._started_s = self._reactor.seconds()
-        initial = self._replica.initial_membership.by_number
-        # Only release 0.1 kept no record of its file. In later releases, files may have differed since bootstrap.
-        is_edited = self._replica.directory.meta.level == Level.BASE and initial and differences(self._file, initial)
-        if not self._record.exists() and not is_edited:
+        if not self._record.exists():
             self._store(FileReport(self._file, frozenset(), 0))  # now, in case of a restart before there is a leader
         self._timer.start(TICK_S)
 
@@ -130,7 +126,7 @@ class FileMembership:
         if not self._timer.running or self._is_rewriting:
             return
         version = self._state.tree.config_version
-        report = self._report or next_report(self._last_report(version), self._file, version)
+        report = self._report or next_report(self._last_report(), self._file, version)
         if self._report is None and not self._store(report):
             return
         self._report = report
@@ -145,21 +141,13 @@ class FileMembership:
         else:
             self._warn_of_differences(_STALE)
 
-    def _last_report(self, version: int) -> FileReport | None:
-        """Return the configuration file's member list as it was last saved on disk, or None if that is unknown.
-
-        Release 0.1 saved none. If the membership has never changed, the file must have listed the initial members.
-        """
+    def _last_report(self) -> FileReport | None:
+        """Return the configuration file's member list as it was last saved on disk, or None if that is unknown."""
         try:
-            last = self._record.read()
+            return self._record.read()
         except (DirectoryError, OSError) as error:
             log.warn("{error}; the configuration file counts as not edited", error=error)
             return None
-        if last is not None or self._replica.membership != self._replica.initial_membership:
-            return last
-        members = self._replica.membership.by_number
-        fitting = {number: line for number, line in self._file.items() if describes(line, members.get(number))}
-        return FileReport(members | fitting, frozenset(), version)
 
     def _store(self, report: FileReport) -> bool:
         """Persist the member list of the configuration file, and return whether that succeeded.

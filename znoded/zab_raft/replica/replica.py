@@ -326,11 +326,6 @@ class Replica:
         """The Raft configuration as of the last applied entry."""
         return self._joined.members.cluster.configuration
 
-    @property
-    def initial_membership(self) -> Membership:
-        """The members that the cluster began with."""
-        return self._joined.members.cluster.initial_membership
-
     def members(self) -> list[MemberStatus]:
         """Return every member's status for the operator. At the leader, this includes replication progress."""
         return list(map(self._joined.fitness.with_fitness, self._joined.members.statuses()))
