@@ -1,4 +1,4 @@
-"""The table `[cluster]`, which releases up to 0.9 also read as `[cell]`."""
+"""The table `[cluster]`."""
 
 import tomllib
 
@@ -18,15 +18,7 @@ def test_it_is_read_and_written():
 
 
 @pytest.mark.parametrize("read", [parse, lambda table: parse_proxy(table, {"proxy.upstream": ["a:1"]}, "a test")])
-def test_the_former_name_is_refused_with_the_new_one(read):
+def test_another_name_is_refused(read):
     """A member that ignored the table would start as a standalone server."""
-    with pytest.raises(ConfigError, match=r"write \[cluster\] for \[cell\]"):
+    with pytest.raises(ConfigError, match="cell: unknown key"):
         read({"cell": TABLE})
-
-
-@pytest.mark.parametrize(
-    "key", ["limits.adaptive_outstanding", "limits.shorten_resumed_sessions", "proxy.prefer_leader"]
-)
-def test_a_removed_key_is_not_taken_for_a_misspelt_one(key):
-    with pytest.raises(ConfigError, match=f"{key}: .*remove it"):
-        parse({}, {key: False})

@@ -74,9 +74,5 @@ def read_section(kind: type[Section], table: object, at: str, problems: list[Pro
 
 
 def _unknown_key_message(name: str, keys: Mapping[str, object]) -> str:
-    if name == "cell" and "cluster" in keys:
-        return "unknown key; write [cluster] for [cell], also in [cell.members] and [cell.tls]"
-    if name in ("adaptive_outstanding", "shorten_resumed_sessions", "prefer_leader"):
-        return "unknown key since znoded 0.10; remove it"
     near = difflib.get_close_matches(name, keys, n=1)
     return "unknown key" + (f"; did you mean {near[0]}?" if near else f"; the keys are {', '.join(keys)}")
