@@ -47,13 +47,6 @@ def test_a_member_is_spare_only_beside_a_quorum_that_says_it_has_its_files(third
     assert can_spare(1, reports, Configuration.of([1, 2, 3])) == is_spare
 
 
-def test_the_report_of_an_older_release_does_not_vouch_for_its_files():
-    assert Report.decode(WHOLE.encode()) == WHOLE
-    assert Report.decode(WHOLE.encode()[:-2]) == WHOLE._replace(has_files=False)
-    lost = Report(has_lost_files=True)
-    assert (Report.decode(lost.encode()), Report.decode(lost.encode()[:-1])) == (lost, Report())
-
-
 class Watched:
     """An idle server's folders, with its log on another volume. `files.find_loss` stands for reading them."""
 

@@ -1,5 +1,6 @@
 """The frames of the feed, and its backlog."""
 
+import json
 from contextlib import suppress
 
 import pytest
@@ -37,6 +38,14 @@ def test_any_bytes_decode_or_are_refused(data):
 
 
 @pytest.mark.tier("ci")
+def test_a_status_may_grow_but_not_shrink():
+    status = wire.ProxyStatus("name", "address", "version", 1, 2, "via", "laxer", "w" * wire.MAX_TEXT_CHARACTERS)
+    longer = [*status[:-1], status.warning + "cut off", "more"]
+    assert wire.decode_statuses(Reader(json.dumps([status, longer]).encode())) == [status, status]
+    with pytest.raises(JuteError):
+        wire.decode_statuses(Reader(json.dumps([status[:-1]]).encode()))
+
+
 @given(st.lists(st.tuples(st.integers(0, 2), st.integers(1, 4)), max_size=8), st.integers(0, 3000))
 def test_the_backlog_gives_exactly_what_follows_or_nothing(batches, limit_bytes):
     backlog, log, index = Backlog(limit_bytes), {}, 0

@@ -254,10 +254,9 @@ def decode_statuses(reader: Reader) -> list[ProxyStatus]:
 
 def _status(row: object) -> ProxyStatus:
     match row:
-        case [str(name), str(address), str(version), int(connections), int(lag_ms), str(via), *later]:
-            name, address, version, via = (text[:MAX_TEXT_CHARACTERS] for text in (name, address, version, via))
-            remarks = (str(text)[:MAX_TEXT_CHARACTERS] for text in later[:2])
-            return ProxyStatus(name, address, version, connections, lag_ms, via, *remarks)
+        case [str(), str(), str(), int(), int(), str(), str(), str(), *_]:
+            fields = row[: len(ProxyStatus._fields)]
+            return ProxyStatus._make(each[:MAX_TEXT_CHARACTERS] if isinstance(each, str) else each for each in fields)
     raise JuteError("invalid status frame")
 
 

@@ -30,11 +30,12 @@ def ranked(*fields, voters=None):
     return list(rank(reports, Configuration(frozenset(range(1, (voters or len(fields)) + 1)))).values())
 
 
-def test_a_report_begins_as_that_of_0_5_and_may_grow():
-    report = Report(1, 2, 3, fsync_ms=250, priority=255, hangs=True, zone="zürich")
+@pytest.mark.parametrize("flag", ["has_files", "has_lost_files"])
+def test_a_report_may_grow_but_not_shrink(flag):
+    report = Report(1, 2, 3, fsync_ms=250, priority=255, hangs=True, zone="zürich", **{flag: True})
     assert report.encode().startswith(struct.pack(">qqq", 1, 2, 3))
-    assert Report.decode(report.encode() + b"more") == report
-    assert Report.decode(report.encode()[:30]) is None
+    assert Report.decode(report.encode()) == Report.decode(report.encode() + b"more") == report
+    assert Report.decode(report.encode()[:30]) is Report.decode(report.encode()[:-1]) is None
 
 
 @pytest.mark.parametrize(("fields", "cause", "grade"), SICK)

@@ -19,8 +19,9 @@ PROMPT_S = 0.25
 #: The maximum backoff between two moves of the leadership or of clients. It doubles from `LASTING_S`.
 MAX_PAUSE_S = 120
 
-#: The last field is the length of the zone, which follows. Then come the two flags on files; more may be added.
+#: The last field is the length of the zone, which follows. Then come the `_FLAGS` on files; more may be added.
 _FIELDS = Struct(">13q2B5?B")
+_FLAGS = Struct("2?")
 
 
 class Report(NamedTuple):
@@ -64,7 +65,7 @@ class Report(NamedTuple):
 
     def encode(self) -> bytes:
         zone = self.zone.encode()
-        return _FIELDS.pack(*self[:-3], len(zone)) + zone + bytes(self[-2:])
+        return _FIELDS.pack(*self[:-3], len(zone)) + zone + _FLAGS.pack(*self[-2:])
 
     @classmethod
     def decode(cls, payload: bytes) -> Report | None:
@@ -72,6 +73,8 @@ class Report(NamedTuple):
         if len(payload) < _FIELDS.size:
             return None
         *fields, zone_bytes = _FIELDS.unpack_from(payload)
-        rest = payload[_FIELDS.size :]
-        zone, flags = rest[:zone_bytes].decode(errors="replace"), rest[zone_bytes:]
-        return cls._make([*fields, zone, flags[:1] == b"\1", flags[1:2] == b"\1"])
+        zone_end = _FIELDS.size + zone_bytes
+        if len(payload) < zone_end + _FLAGS.size:
+            return None
+        zone = payload[_FIELDS.size : zone_end].decode(errors="replace")
+        return cls._make([*fields, zone, *_FLAGS.unpack_from(payload, zone_end)])
