@@ -195,8 +195,8 @@ class Control:
         rehearsals = {number: each.rehearsal for number, each in reports.items() if each.rehearsal}
         result = judge_rehearsal(self._tree, rehearsals, hosts or {})
         for number in sorted(n for n, each in reports.items() if not each.rehearsal):
-            why = "runs an older version" if reports[number].is_configured else "has no [migrate]"
-            result.problems.append(Problem(Check.SETTINGS, f"member {number} {why}, so its settings are not compared"))
+            text = f"member {number} has no [migrate], so its settings are not compared"
+            result.problems.append(Problem(Check.SETTINGS, text))
         for found in mismatches(self._comparison.behaviours | self._behaviours, self._state.config):
             if isinstance(found, Problem):
                 result.problems.append(found)
