@@ -21,7 +21,7 @@ def main():
         nargs="?",
         const=COMMITS[LAST],
         metavar="REV",
-        help="compare with this git revision, from 0.4 on (default: the last release), and not across restarts",
+        help="compare with the last release, or with this later git revision, and not across restarts",
     )
     arguments = parser.parse_args()
     first, count = arguments.seeds

@@ -3,7 +3,7 @@
 A trace has hashes by part and number: of each reply with its events and its command, and of each part of the state
 after each stretch of the log. With two more arguments, a part and a number, it has that value in full.
 
-This also runs with the package `znoded` of earlier revisions, from 0.4 on, so it imports only what they all have.
+This also runs with the package `znoded` of revisions from the last release on, so it imports only what they all have.
 """
 
 import hashlib
@@ -29,7 +29,7 @@ from znoded.zab_raft.storage.checkpoint import Checkpoint
 #: The state is compared after every so many entries.
 STRETCH = 20
 ANSWER = "reply and events"
-#: Up to 0.6.0, a checkpoint ends the retention; in later releases the clock does, which is not in the log.
+#: The clock ends the retention, and it is not in the log.
 _ALL_HISTORY = TreeOptions(history_retention_ms=sys.maxsize)
 
 
@@ -150,8 +150,7 @@ def _state(tree):
     )
     state["ephemerals"] = sorted((each.id, sorted(each.ephemerals or ())) for each in tree.sessions.values())
     state["kept"], state["keyspace"] = sorted(tree.kept.items()), tree.keyspace_bytes
-    if hasattr(tree, "overhead_bytes"):
-        state["memory"] = tree.overhead_bytes, tree.memory_limit_bytes
+    state["memory"] = tree.overhead_bytes, tree.memory_limit_bytes
     if not (tree.migration and tree.migration.is_loading):
         state["quotas"] = sorted(tree.quotas.items())
         tenants = tree.tenants.by_name.values() if tree.tenants else ()
