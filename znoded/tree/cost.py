@@ -168,7 +168,11 @@ class CommandCosts:
         return 2 * touched_bytes if op == _SET_ACL else touched_bytes
 
     def _touched_together(self, operations: list[tuple[int, bytes, int]]) -> int:
-        """Return the total size of the znodes that `operations` use: once if written, and once more for each read."""
+        """Return how many bytes of znodes a multi, an HTTP API transaction or a session's close has to process.
+
+        A znode that is written, or whose children change, counts once however many operations do that. A znode that is
+        read counts for each read, since each copies it into the reply. Checks count nothing.
+        """
         paths = {path for op, path, _ in operations if op not in (CHECK, _GET_DATA)}
         paths.update(parent_of(path) for op, path, _ in operations if op in _CHILD_OPS)
         read = [path for op, path, _ in operations if op == _GET_DATA]

@@ -47,7 +47,11 @@ class Alarms:
         return True
 
     def forget_stored(self) -> None:
-        """Stop proposing the alarms that the tree has, so that they do not come back after an operator clears them."""
+        """Drop this process' local copy of each alarm that is now replicated, or that `ALARMS_LIMIT` has no room for.
+
+        Call this before applying commands. If one of them cleared an alarm that still had a local copy, the retry
+        would raise that alarm again.
+        """
         self._unstored = {key: alarm for key, alarm in self._unstored.items() if alarms.is_new(self._tree, key)}
 
     def stop(self) -> None:

@@ -500,7 +500,11 @@ class Raft:
         return contradicts
 
     def _was_discarded(self, index: int) -> bool:
-        """Return whether this entry was in a discarded log. The leader may never resend it, so a snapshot is needed."""
+        """Return whether this member lost the entry `index` when it discarded a damaged log, and still lacks it.
+
+        The leader may have recorded that entry as replicated here, and would then never resend it. So this member must
+        ask for a snapshot, and must not commit up to `index`.
+        """
         return self.log.last_index < index <= self.floor.index and self.is_below_floor
 
     def _reject(self, request: AppendRequest) -> None:
