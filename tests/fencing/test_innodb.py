@@ -98,7 +98,7 @@ def test_each_check_adds_one_to_the_count_that_any_release_stored(first, stored)
 
 
 @pytest.mark.parametrize("columns", [WITH_COUNTER[0], WITHOUT_COUNTER[0]])
-def test_a_new_token_of_release_0_5_is_noticed_although_it_counts_no_checks(first, late, columns):
+def test_a_token_set_by_hand_is_noticed_although_it_counts_no_checks(first, late, columns):
     name = make_table(first, columns)
     for stored, (isolation, step) in zip((10, 20, 30, 40), product(["OFF", "ON"], [0, 1]), strict=True):
         commit(first, name, stored - 5)

@@ -322,7 +322,7 @@ def test_every_client_does_so_in_a_table_that_refuses_the_counter(kind, old, dat
 
 
 @only("mariadb")
-def test_a_new_token_of_release_0_5_is_noticed_until_the_rollback(database):
+def test_a_token_set_by_hand_is_noticed_until_the_rollback(database):
     with closing(database.connect()) as released, closing(database.connect()) as late:
         for token in (3, 5):
             execute(late, "SELECT balance FROM account")

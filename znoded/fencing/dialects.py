@@ -214,7 +214,7 @@ class _MariaDB:
         if highest is None or highest > token:
             return highest
         if counter is not None and (count := await self._lock_counter(counter)) is not None:
-            if await self._read_both(name, counter) != (highest, count):  # release 0.5 stored tokens without counting
+            if await self._read_both(name, counter) != (highest, count):  # a token that was set by hand is not counted
                 await self._refuse_snapshot(name, counter)
             await self._run(self._update_sql(counter, count + 1))
             if highest < token:
@@ -336,7 +336,7 @@ def _counter_key_width(column_type: str, width: int) -> int:
 def _counter_key(name: str, width: int) -> str | None:
     """Return SQL that hashes the object's `name` into the key of the row that counts its fencing token checks.
 
-    `width` is the key's length, or `_NUMERIC_KEY`, or `_NO_KEY`, which returns None. Release 0.6 uses the same keys.
+    `width` is the key's length, or `_NUMERIC_KEY`, or `_NO_KEY`, which returns None. Stored rows have these keys.
     """
     if width == _NO_KEY:
         return None

@@ -1,8 +1,7 @@
 """Transfers snapshots between simulated members over links with limited bandwidth.
 
 The sender, the handshake and the receiver are the product's own. Bytes arrive in order and in small pieces, at a rate
-drawn for the run. A partition or a blocked link holds them back until TCP times out. A member of an older release
-reports no progress while it receives a chunk or verifies the snapshot.
+drawn for the run. A partition or a blocked link holds them back until TCP times out.
 """
 
 from __future__ import annotations

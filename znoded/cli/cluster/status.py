@@ -429,7 +429,7 @@ def _row(member: MemberView) -> tuple[object, ...]:
 
 
 def _latency(metrics: dict[str, str]) -> str | None:
-    """Format the latency as "average/maximum" in ms. Older servers may round the maximum down below the average."""
+    """Format the latency as "average/maximum" in ms. Servers round the maximum down, possibly below the average."""
     try:
         average, maximum = float(metrics["avg_latency"]), float(metrics["max_latency"])
         return f"{average:.1f}/{math.ceil(max(average, maximum))}"

@@ -1,4 +1,8 @@
-"""Reconstructs `cluster.toml`, which znoded 0.6 did not write, from the servers' files, including their hand edits."""
+"""Reads the cluster's description back from the servers' znoded.toml files, including their hand edits.
+
+`znoded init` finds the servers that were added by hand, and a roll-out the cluster as it was before an edit of
+`cluster.toml`. `init --update` also writes that file for a directory that has none, as one of znoded 0.6.
+"""
 
 from __future__ import annotations
 

@@ -46,7 +46,7 @@ def installed_engines() -> dict[int, dict[str, int]]:
 def open_environment(data_file: str, **options: Any) -> Any:
     """Open a data file's environment with the LMDB version that wrote it. Raises lmdb.Error.
 
-    A new file gets the oldest installed version, so that znoded 0.5 and py-lmdb 2, which need LMDB 0.9, can read it. If
+    A new file gets the oldest installed version, so that py-lmdb before 3, which has only LMDB 0.9, can read it. If
     the file's version is not installed, the error says so; LMDB's own error would make the file look corrupt.
     """
     engines = installed_engines()
