@@ -189,6 +189,6 @@ def test_the_reactor_of_a_serving_member_opens_only_the_kernel_s_files_and_the_p
         os.kill(server.pid, signal.SIGHUP)
         wait_until(lambda: server.certificate_for("ann") != before)
         server.use_everything()
-        opened = set((tmp_path / "reactor").read_text().splitlines())
+        opened = {path.replace("//", "/") for path in (tmp_path / "reactor").read_text().splitlines()}
     own = "/proc/", "/sys/", "/dev/", str(ROOT), sys.prefix, sys.base_prefix
     assert {path for path in opened if not path.startswith(own)} == set()
