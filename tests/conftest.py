@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import gc
+import importlib.metadata
 import random
 import signal
 import sys
@@ -10,6 +11,7 @@ import tempfile
 import threading
 from collections.abc import Callable, Iterator
 from contextlib import ExitStack, closing
+from functools import cache
 from importlib.machinery import PathFinder
 from multiprocessing import resource_tracker
 from pathlib import Path
@@ -35,6 +37,9 @@ settings.register_profile(
     suppress_health_check=[HealthCheck.too_slow],
 )
 settings.load_profile("znoded")
+
+# pytest looks up Twisted's version before each test, which would take a twentieth of `make test`.
+importlib.metadata.version = cache(importlib.metadata.version)
 
 # A shell's background job ignores SIGINT, and so would every process that a test starts and interrupts.
 signal.signal(signal.SIGINT, signal.default_int_handler)

@@ -82,6 +82,7 @@ def test_status_names_a_ca_without_a_list_and_exits_with_0(pki, tmp_path, capsys
             assert "no revocation list of the trusted CA 'CN=Second CA'" in capsys.readouterr().out
 
 
+@pytest.mark.tier("ci")
 def test_no_older_damaged_or_missing_file_brings_a_key_back_even_at_a_new_worker(pki, tmp_path):
     main(["certs", str(tmp_path), "--hosts=a", "--clients=ann,bob"])
     ca, file, parent = tmp_path / "ca.crt", tmp_path / "ca.crl", Clock()

@@ -314,6 +314,7 @@ def test_a_response_has_a_greatest_size() -> None:
         parse_directives(bytes(5000))
 
 
+@pytest.mark.tier("ci")
 @given(st.binary(max_size=200))
 def test_any_bytes_are_either_understood_or_refused(token: bytes) -> None:
     server = DigestMd5Server(USERS, NONCE)

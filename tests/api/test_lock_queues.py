@@ -63,6 +63,7 @@ class Lock:
         assert self.leader["token"] == tokens[0]
 
 
+@pytest.mark.tier("ci")
 @pytest.mark.parametrize(("short", "narrow", "changes"), [(32, 1000, 500), (1, 1000, 500), (1, 4, 2), (0, 0, 1)])
 def test_every_view_of_a_lock_follows_its_queue(api, logged, monkeypatch, short, narrow, changes):
     for name, value in {"MAX_UNCACHED": short, "MAX_SCAN_AT_ONCE": narrow, "BATCH_CHANGES": changes}.items():

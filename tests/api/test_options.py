@@ -18,6 +18,9 @@ from znoded.jute.records import Acl
 from znoded.tree.acl import digest_id
 from znoded.tree.znode import data_of, owner_of
 
+pytestmark = pytest.mark.tier("ci")
+
+
 PERMS = ("read", "write", "create", "delete", "admin")
 
 

@@ -75,6 +75,7 @@ LIVES = {
 }
 
 
+@pytest.mark.tier("ci")
 @pytest.mark.parametrize("steps", LIVES)
 def test_the_past_is_never_more_open_than_the_present(api, steps):
     api.put("/p")

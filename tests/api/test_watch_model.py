@@ -16,6 +16,9 @@ from znoded.api.watches import feed, hits, replay, streams
 from znoded.tree.acl import digest_id
 from znoded.tree.history import history
 
+pytestmark = pytest.mark.tier("ci")
+
+
 ACLS = {
     "/a/ann": {"acl": [{"scheme": "digest", "id": digest_id(b"ann:pw").decode(), "perms": ["read"]}]},
     "/a/b/host": {"acl": [{"scheme": "ip", "id": "10.0.0.7", "perms": ["read"]}]},

@@ -49,6 +49,7 @@ def test_only_an_interrupts_runtime_error_is_taken_for_one(hosts):
         assert Znoded(hosts)("ls").status == 130
 
 
+@pytest.mark.tier("ci")
 @pytest.mark.parametrize("pattern", ["a.*x", "[ab]*x"])
 def test_in_the_search_of_a_long_value(hosts, pattern):
     Znoded(hosts).ok("create", f"/long{len(pattern)}", "a" * 1_000_000)

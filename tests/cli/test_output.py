@@ -102,6 +102,7 @@ def test_a_login_is_escaped_in_a_pipe(scene, flags):
     assert r"a\u2028\u202eb" in scene.znoded.ok("history", "/a", *flags, "--data-dir", scene.server.data_dir)
 
 
+@pytest.mark.tier("ci")
 def test_watch_gives_exact_paths_and_escaped_values(znoded_server):
     znoded, path = Znoded(znoded_server.hosts), "/" + "".join(NAMES)
     znoded.ok("create", path, ODD)
@@ -111,6 +112,7 @@ def test_watch_gives_exact_paths_and_escaped_values(znoded_server):
         assert process.stdout.readline() == f"{path}\n"
 
 
+@pytest.mark.tier("ci")
 @pytest.mark.skipif(sys.platform != "linux", reason="other systems always use UTF-8")
 def test_an_encoding_that_lacks_a_character_ends_a_listing_with_the_way_out(znoded_server):
     with connected(znoded_server.hosts) as client:

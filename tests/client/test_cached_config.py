@@ -99,6 +99,7 @@ def test_the_last_good_value_stays_and_is_saved(world, make, file, monkeypatch, 
     assert state(config) == (3, True, None)
 
 
+@pytest.mark.tier("ci")
 @worlds("asyncio", "twisted")
 def test_it_starts_and_runs_through_an_outage(world, make):
     running = world.result(make().start(), 0.1)

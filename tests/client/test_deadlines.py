@@ -11,6 +11,7 @@ all_worlds = worlds("asyncio", "twisted", "plain")
 outages = pytest.mark.parametrize("answer", [SILENCE, refusal("not_leader")], ids=["silent", "refusing"])
 
 
+@pytest.mark.tier("ci")
 @all_worlds
 @outages
 @pytest.mark.parametrize("survives", [False, True])

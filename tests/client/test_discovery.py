@@ -8,6 +8,9 @@ from tests.client.loops import Process
 from tests.client.testbed import PRIVATE, refusal, worlds
 from znoded.client import ApiError, ConfigUnavailable, Instance, Registration
 
+pytestmark = pytest.mark.tier("ci")
+
+
 PATH = "/services/billing"
 KEY = f"{PATH}/h:1"
 

@@ -22,7 +22,7 @@ LATEST_S = 1.25 * VERIFY_S + 2
 UNREADABLE = Perm.ALL & ~Perm.READ
 HIDDEN = [{"perms": ["write", "admin"], "scheme": "world", "id": "anyone"}]
 caches = pytest.mark.parametrize("kind", ["cached_config", "discover"])
-pytestmark = worlds("asyncio", "twisted")
+pytestmark = [pytest.mark.tier("ci"), worlds("asyncio", "twisted")]
 
 
 @pytest.fixture

@@ -9,7 +9,7 @@ from znoded.client import ApiError, ShardsMismatch, Standing
 from znoded.client.shards import _StoredSet
 
 PATH = "/jobs/billing"
-pytestmark = worlds("asyncio", "twisted")
+pytestmark = [pytest.mark.tier("ci"), worlds("asyncio", "twisted")]
 
 
 @pytest.fixture

@@ -6,6 +6,8 @@ from tests.client.testbed import SILENCE, refusal, worlds
 from znoded.client import ApiError, Events, Unavailable
 from znoded.client import client as client_module
 
+pytestmark = pytest.mark.tier("ci")
+
 
 def is_down(world, is_down=True):
     world.answer("*", refusal("not_leader") if is_down else None)

@@ -64,6 +64,7 @@ def test_a_stop_cancels_only_a_start_that_may_wait_for_another_process(may_wait,
     assert not failures
 
 
+@pytest.mark.tier("ci")
 @pytest.mark.parametrize("is_held_longer", [False, True])
 def test_a_restart_lets_go_of_the_former_run(monkeypatch, is_held_longer):
     class Tree:
@@ -91,6 +92,7 @@ def test_a_restart_lets_go_of_the_former_run(monkeypatch, is_held_longer):
         service.stopService()
 
 
+@pytest.mark.tier("ci")
 def test_a_restart_replaces_all_features():
     steps, processes = [], []
 

@@ -164,6 +164,7 @@ def test_a_waiting_proxy_is_welcomed_as_soon_as_there_is_a_leader(net):
     assert (proxy.member.backend.changes, len(net.pipes)) == (0, 1)
 
 
+@pytest.mark.tier("ci")
 @pytest.mark.parametrize("obstacle", ["overload", "storm", "own storm", "draining", "unfit", "full disk"])
 def test_a_move_waits_until_an_obstacle_is_gone(net, monkeypatch, obstacle):
     leader = net.server(LEADER)

@@ -125,6 +125,7 @@ def test_a_laxer_proxy_says_so_once_at_both_ends(net, keys, count):
 LOGIN = {"auth.require": ["digest"]}
 
 
+@pytest.mark.tier("ci")
 @pytest.mark.parametrize(
     ("host", "cluster", "own", "refusal"),
     [

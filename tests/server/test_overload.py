@@ -48,6 +48,7 @@ class BulkJob(ServerHarness):
             self.replica.commit()
 
 
+@pytest.mark.tier("ci")
 @pytest.mark.parametrize("writes_per_second", [1000, 5000])
 def test_a_slow_log_holds_at_most_a_second_of_writes_once_it_is_measured_and_all_are_answered(writes_per_second):
     job = BulkJob()
@@ -104,6 +105,7 @@ def test_small_reads_behind_one_large_write_reach_no_limit():
     assert not server.member.limiter.hits
 
 
+@pytest.mark.tier("ci")
 def test_a_fast_log_gets_all_writes_and_a_burst_after_a_quiet_time_starts_small_again():
     job = BulkJob()
     assert job.run(1, 1_000_000) == 10_000

@@ -9,7 +9,10 @@ import pytest
 
 from tests.support.server_process import TWISTD, ServerProcess
 
-pytestmark = pytest.mark.skipif(sys.platform != "linux", reason="servers are forked only on Linux")
+pytestmark = [
+    pytest.mark.tier("ci"),
+    pytest.mark.skipif(sys.platform != "linux", reason="servers are forked only on Linux"),
+]
 
 
 def test_a_forked_server_has_its_directory_its_log_and_its_exit_status(tmp_path):

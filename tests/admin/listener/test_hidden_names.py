@@ -77,6 +77,7 @@ LIVES = {
 }
 
 
+@pytest.mark.tier("ci")
 @pytest.mark.parametrize("steps", LIVES)
 def test_every_route_shows_a_name_only_to_whoever_may_list_its_parents(api, steps):
     before = api.member.tree.zxid

@@ -16,6 +16,9 @@ from znoded.zab_raft.storage.checkpoint import Checkpoint
 from znoded.zab_raft.storage.directory import DataDirectory
 from znoded.zab_raft.storage.seed import copy_checkpoint
 
+pytestmark = pytest.mark.tier("ci")
+
+
 znoded = Znoded()
 FORMS = ("data", "copy", "archive", "old-archive")
 

@@ -215,6 +215,7 @@ def test_what_is_no_data_directory_is_refused(tmp_path: Path, capsys: Captured) 
     assert list(tmp_path.iterdir()) == []
 
 
+@pytest.mark.tier("ci")
 def test_the_directory_of_a_lone_member_is_refused(tmp_path: Path, capsys: Captured) -> None:
     with ServerProcess(tmp_path) as member:
         assert main(["recover", str(member.data_dir)]) == 1

@@ -21,6 +21,7 @@ def verdict(done):
     return done.status, done.out.split()[0].strip(":,")
 
 
+@pytest.mark.tier("ci")
 @pytest.mark.parametrize(
     ("report", "word", "tolerated", "headline"),
     [

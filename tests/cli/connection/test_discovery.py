@@ -28,6 +28,9 @@ from znoded.common.addresses import Address
 from znoded.testing import Cluster
 from znoded.tree.reads import ROLES_PAGE_TENANTS
 
+pytestmark = pytest.mark.tier("ci")
+
+
 LOGIN = "--auth", "digest:ann:secret"
 
 
@@ -266,7 +269,6 @@ def test_a_move_checks_the_options_of_its_source(production, trial):
         assert "different clusters" not in Znoded(each.address, each.admin_port).fails(*move)
 
 
-@pytest.mark.tier("ci")
 def test_a_long_wait_ends_when_the_server_hangs(start_server, monkeypatch):
     server = start_server("")
     monkeypatch.setattr(admin_listener, "TIMEOUT_S", 1)
@@ -379,7 +381,6 @@ def test_one_host_leads_to_the_other_members(tmp_path):
         assert "operator token" in Znoded(cell.addresses).fails("alarms", "clear", "--data-dir", named.data_dir)
 
 
-@pytest.mark.tier("ci")
 def test_both_ports_follow_renewed_certificates(tmp_path, tmp_path_factory):
     def renew(name):
         pki = Pki(tmp_path_factory.mktemp(name), f"{name}-ca")

@@ -21,6 +21,8 @@ from znoded.cli.connection.zk_client import Connection
 from znoded.jute.ops import Op
 from znoded.status.stats import RequestStats
 
+pytestmark = pytest.mark.tier("ci")
+
 
 @pytest.fixture(scope="module")
 def pki(tmp_path_factory):
@@ -87,7 +89,6 @@ def cut_once(server, after_bytes):
     assert cuts
 
 
-@pytest.mark.tier("ci")
 def test_a_dead_host_does_not_use_up_the_timeout(server):
     with dead_host() as dead:
         connection = Connection(f"{dead},{server.address}", timeout_s=3600)
@@ -97,7 +98,6 @@ def test_a_dead_host_does_not_use_up_the_timeout(server):
     assert f"{dead}: no answer" in message
 
 
-@pytest.mark.tier("ci")
 def test_long_commands_go_on_after_a_lost_connection(server, znoded, monkeypatch):
     wide = dump_of({"path": "/a"}, *({"path": f"/a/{n}", "value": "v"} for n in range(300)))
     with cut_once(server, 9000) as flaky:
@@ -131,7 +131,6 @@ def test_history_counts_the_changes_that_it_cannot_list(server):
     assert "2 changes not shown" in Znoded(server.address, server.admin_port)("history", "/often").err
 
 
-@pytest.mark.tier("ci")
 def test_a_rate_slows_a_load_down_and_does_not_end_it(server, znoded):
     znoded.ok("tenant", "set", "slow", "--writes-per-second", 100, "--data-dir", server.data_dir)
     znoded.ok("load", "/slow/a", "--timeout", 5, stdin=dump_of({"path": "/a", "next_sequence": 330}))
@@ -150,7 +149,6 @@ def test_every_counter_survives_a_round_trip(server, znoded):
     assert "3 behind" in znoded.fails("load", "/other", "--max-sequence-steps", 2, stdin=dumped)
 
 
-@pytest.mark.tier("ci")
 def test_the_operator_token_stands_for_the_superuser(server, znoded, tmp_path):
     token = "--data-dir", server.data_dir
     znoded.ok("create", "/locked", "v", "--acl", "sasl:nobody:r")
@@ -196,7 +194,6 @@ def test_only_the_given_ca_is_trusted(server, pki, tls_address, tmp_path, monkey
     assert "CERTIFICATE_VERIFY_FAILED" in znoded.fails("ls", *own, "--tls-ca", Pki(tmp_path, "other").ca)
 
 
-@pytest.mark.tier("ci")
 def test_a_mistake_with_tls_is_named(server, pki, tls_address):
     assert "requires TLS" in Znoded(tls_address).fails("ls", "--timeout", 2)
     assert "does not use TLS" in Znoded(server.address).fails("ls", "--timeout", 2, "--tls")
@@ -223,7 +220,6 @@ def test_an_average_is_never_above_the_maximum():
     assert _latency({"avg_latency": "0.4321", "max_latency": "0"}) == "0.4/1"
 
 
-@pytest.mark.tier("ci")
 def test_lost_redundancy_and_a_lost_quorum_are_named(tmp_path, monkeypatch):
     monkeypatch.setenv("COLUMNS", "80")
 
@@ -253,7 +249,6 @@ def test_lost_redundancy_and_a_lost_quorum_are_named(tmp_path, monkeypatch):
         assert "TLS" not in message
 
 
-@pytest.mark.tier("ci")
 def test_a_moved_tenant_is_named(tmp_path):
     for name in "ab":
         (tmp_path / name).mkdir()

@@ -20,6 +20,7 @@ def contend(client, lock, identifier, *, is_http):
     return client.exists(transaction.commit()[0]).czxid
 
 
+@pytest.mark.tier("ci")
 @pytest.mark.parametrize(
     "shards", [range(64), range(1000), ["eu-2", "eu-10", "us", "us-1"]], ids=["64", "1000", "names"]
 )

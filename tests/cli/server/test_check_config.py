@@ -137,6 +137,7 @@ def test_a_port_in_use_is_a_warning(check):
     assert (status, said.startswith("warning: api.listen"), "in use" in said) == (0, True, True)
 
 
+@pytest.mark.tier("ci")
 @pytest.mark.parametrize(
     ("text", "holder", "warning"),
     [

@@ -4,6 +4,8 @@ import pytest
 
 from tests.cli.subtree.random_commands import RandomCommands
 
+pytestmark = pytest.mark.tier("ci")
+
 
 @pytest.mark.tier("servers", only=["test_more_random_commands"])
 class TestLowFrameLimits(RandomCommands):

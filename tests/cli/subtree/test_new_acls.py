@@ -9,6 +9,9 @@ from tests.cli.running import Znoded, connected
 from tests.cli.scene import ANN, BOB, dump, entries, short
 from znoded.jute.ops import Op
 
+pytestmark = pytest.mark.tier("ci")
+
+
 WIDEN, NARROW = "--widen-acls", "--narrow-acls"
 #: Each command makes /v/p/new.
 CREATORS = ["create -p /v/p/new", "set --create /v/p/new 1", "load /v/p/new", "load /v/p/new --no-acl"]

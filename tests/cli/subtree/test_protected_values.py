@@ -37,6 +37,7 @@ def test_a_pipe_gets_the_path_and_the_size(plan):
     assert not any(each in plan("ann", "--json") for each in ("secret", HASH))
 
 
+@pytest.mark.tier("ci")
 @pytest.mark.parametrize(
     ("acl", "options", "terminal"), [("ann", ["--show-values"], False), ("ann", [], True), ("ann all:r", [], False)]
 )

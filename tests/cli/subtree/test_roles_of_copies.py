@@ -8,6 +8,9 @@ from tests.admin.harness import SUPER
 from tests.cli.running import Znoded, connected
 from tests.cli.scene import ANN, BOB, acl, entries, facts, short
 
+pytestmark = pytest.mark.tier("ci")
+
+
 WIDEN, NARROW = "--widen-acls", "--narrow-acls"
 ROOT = "--auth", f"digest:{SUPER}"
 EVE = "--auth", "digest:eve:pw"

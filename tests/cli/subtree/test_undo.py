@@ -25,6 +25,7 @@ def other(memory_network):
     return memory_network.start()
 
 
+@pytest.mark.tier("ci")
 @pytest.mark.parametrize("has_admin", [True, False])
 def test_an_undo_fits_a_low_frame_limit_even_with_a_value_that_fills_it(
     memory_network, tmp_path, monkeypatch, has_admin

@@ -16,6 +16,8 @@ from znoded.cli.subtree.tree_reader import LiveTree
 from znoded.cli.subtree.walk import Walk
 from znoded.jute.ops import Op
 
+pytestmark = pytest.mark.tier("ci")
+
 
 def create(scene, paths):
     with scene.client.transaction() as transaction:

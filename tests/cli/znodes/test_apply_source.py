@@ -22,6 +22,9 @@ from znoded.cli.znodes.exclusions import Exclusions
 from znoded.cli.znodes.source_checkout import CONFLICT
 from znoded.testing import Server
 
+pytestmark = pytest.mark.tier("ci")
+
+
 POINTER = b"version https://git-lfs.github.com/spec/v1\noid sha256:" + b"a" * 64 + b"\nsize 5\n"
 either_way = pytest.mark.parametrize("tracked", [False, True])
 

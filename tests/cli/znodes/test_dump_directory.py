@@ -19,6 +19,9 @@ from tests.cli.scene import ANN, acl, entries
 from tests.cli.znodes.subtree_commands import write_files
 from znoded.cli.znodes import dump_directory
 
+pytestmark = pytest.mark.tier("ci")
+
+
 RECORD = ".znoded-dump"
 LFS_POINTER = "version https://git-lfs.github.com/spec/v1\noid sha256:ab\nsize 1\n"
 

@@ -111,6 +111,7 @@ def test_a_search_by_name_reads_no_values(scene):
     assert (scene.run("find", "--name", "a").out["paths"], scene.server.sent(Op.GET_DATA)) == (["/a"], [])
 
 
+@pytest.mark.tier("ci")
 @pytest.mark.parametrize(
     "pattern",
     [

@@ -16,6 +16,7 @@ WITH_A_PATH = "get _|get /a _|ls _|ls -R _|tree _|stat _|du _|find _|dump _|lock
 WITH_A_PATH += "|edit _|rm _|rm -r _|rm /a _|cp _ /b|mv _ /b|create _/child"
 
 
+@pytest.mark.tier("ci")
 @pytest.mark.parametrize("line", WITH_A_PATH.split("|"))
 def test_a_deleted_znode_leads_to_its_history(scene, line):
     scene.put({"/a": "", "/it's $gone": ""})

@@ -39,6 +39,7 @@ def distinct(cases):
     return {id(each): each for each in cases}.values()
 
 
+@pytest.mark.tier("ci")
 @pytest.mark.parametrize("table", TABLES)
 def test_the_settings_give_this_configuration(table):
     check(TABLES[table])

@@ -5,6 +5,9 @@ import pytest
 from tests.contract.access.table import CALLS
 from tests.contract.access.worlds import OPEN, AclWorld, all_open, all_owned, generated, owned
 
+pytestmark = pytest.mark.tier("ci")
+
+
 #: With release 0.10.0, this seed and the first of SUCCESS_SEEDS show each kind of FAULTS.
 SEEDS = (100,)
 #: The seeds that a call goes on with until it has succeeded, and until it has been refused.
@@ -53,7 +56,6 @@ def test_a_call_keeps_the_properties(call):
     check_generated(call, SEEDS)
 
 
-@pytest.mark.tier("ci")
 @each_call(lambda call: call.must_succeed)
 def test_nothing_is_refused_on_an_open_tree(call):
     require_success(call, all_open, [5])

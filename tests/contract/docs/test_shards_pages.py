@@ -122,6 +122,7 @@ asyncio.run(main())
 """
 
 
+@pytest.mark.tier("ci")
 def test_an_exit_that_cancels_all_of_asyncios_tasks_hands_over_after_they_have_ended(znoded_server):
     command = [sys.executable, "-c", EXITING_WORKER, znoded_server.api_hosts]
     with subprocess.Popen(command, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True) as process:

@@ -18,6 +18,9 @@ from tests.support.server_process import ServerProcess, free_port
 from tests.support.socket_client import RawClient
 from znoded.testing.local_cluster import LocalCluster
 
+pytestmark = pytest.mark.tier("ci")
+
+
 KINDS = {"standalone": 1, "cluster": 3}
 CONFIG = "/zookeeper/config"
 QUOTA_EXCEEDED = -125
@@ -40,6 +43,7 @@ def without(found: dict, *roots: str) -> dict:
     return {path: node for path, node in found.items() if not path.startswith(roots)}
 
 
+@pytest.mark.tier("test")
 @pytest.mark.parametrize("kind", KINDS)
 @pytest.mark.parametrize("version", releases())
 def test_a_killed_directory_reads_whole(tmp_path, version, kind):
@@ -59,19 +63,6 @@ def test_a_backup_reads_whole(tmp_path, version, kind):
         assert_is_whole(tmp_path / source, report)
 
 
-@pytest.mark.tier(
-    "ci",
-    only=[
-        "0.2-cluster",
-        "0.3-cluster",
-        "0.4-cluster",
-        "0.5-cluster",
-        "0.6-cluster",
-        "0.7-cluster",
-        "0.8-cluster",
-        "0.9-cluster",
-    ],
-)
 @pytest.mark.parametrize("kind", KINDS)
 @pytest.mark.parametrize("version", releases())
 def test_servers_go_on_from_killed_directories(tmp_path, version, kind):

@@ -28,6 +28,8 @@ from znoded.migrate.in_place.work_dir import WorkDir
 from znoded.net.tls.revocation import read_lists
 from znoded.recipes import CachedConfig
 
+pytestmark = pytest.mark.tier("ci")
+
 
 @pytest.mark.parametrize("version", releases())
 def test_a_guards_table_keeps_its_tokens(tmp_path, version):
@@ -79,7 +81,6 @@ def test_a_revocation_list_names_only_the_revoked_key(tmp_path, version):
     assert not revocations.revokes(valid)
 
 
-@pytest.mark.tier("ci", only=["0.7", "0.8", "0.9"])
 @pytest.mark.parametrize("version", releases("0.7"))
 def test_init_updates_a_directory_and_the_installer_knows_its_records(tmp_path, version):
     files = unpack(version, "init", tmp_path)

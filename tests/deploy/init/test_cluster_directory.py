@@ -19,7 +19,7 @@ from znoded.deploy.init.generated_files import GeneratedFiles
 from znoded.deploy.init.pki import Pki, write_file
 from znoded.deploy.init.preview import preview
 
-pytestmark = pytest.mark.usefixtures("in_cluster_directory")
+pytestmark = [pytest.mark.tier("ci"), pytest.mark.usefixtures("in_cluster_directory")]
 HERE = Path()
 PKI = Pki(HERE)
 SERVERS = "member-1", "member-2", "proxy-1"

@@ -9,6 +9,9 @@ from cryptography.hazmat.primitives.serialization import pkcs12
 from tests.deploy.init.directory import contents, run
 from znoded.common.key_stores import load_keys, load_trusted
 
+pytestmark = pytest.mark.tier("ci")
+
+
 #: Object identifiers, in DER.
 TRIPLE_DES, SHA1, PBES2 = map(bytes.fromhex, ("2a864886f70d010c0103", "06052b0e03021a", "2a864886f70d01050d"))
 

@@ -14,6 +14,8 @@ from znoded.common.platforms import lock_file
 from znoded.deploy.init.pki import Pki
 from znoded.net.tls.revocation import read_lists
 
+pytestmark = pytest.mark.tier("ci")
+
 
 @pytest.fixture
 def directory(tmp_path):

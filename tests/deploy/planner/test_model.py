@@ -7,6 +7,8 @@ import pytest
 from tests.deploy.planner.advice import ADVICE
 from tests.deploy.planner.histories import run_history
 
+pytestmark = pytest.mark.tier("ci")
+
 
 def refusals_in(seeds: range) -> set[str]:
     return {refusal for seed in seeds for refusal in run_history(seed)}

@@ -13,6 +13,9 @@ from tests.deploy.planner.playbook import Flags
 from znoded.deploy.installer.facts import LEARNER, Claim, InstallError
 from znoded.deploy.planner.steps import Action
 
+pytestmark = pytest.mark.tier("ci")
+
+
 SEEDS = range(150)
 
 

@@ -14,6 +14,9 @@ from tests.deploy.init.directory import add, contents, edit, run, update
 from znoded.deploy.init.cluster_directory import deleted_servers, read_cluster
 from znoded.deploy.rollout import local_steps
 
+pytestmark = pytest.mark.tier("ci")
+
+
 HERE = Path()
 
 

@@ -43,7 +43,8 @@ def reached_by(seed):
     return +run(seed).reached
 
 
-@pytest.mark.tier("test", only=["2", "6", "7", "8", "9"])
+@pytest.mark.tier("test", only=["2", "6"])
+@pytest.mark.tier("ci", only=["7", "8", "9"])
 @pytest.mark.parametrize("seed", range(SEEDS))
 def test_a_seed_keeps_every_invariant(seed: int) -> None:
     assert reached_by(seed)

@@ -103,6 +103,7 @@ def test_an_unidentified_port_is_an_alarm_after_six_probes_in_a_row():
     assert alarms == [0] * 11 + [1, 1]
 
 
+@pytest.mark.tier("ci")
 @pytest.mark.parametrize("ask", [OldPorts.scan, OldPorts.has_leader, lambda ports: ports.clients_at(ports.addresses)])
 def test_a_probe_whose_caller_goes_away_is_cancelled_and_logs_nothing(ask):
     clock, errors = Clock(), []

@@ -143,6 +143,7 @@ def test_every_key_that_the_translation_sets_has_a_row():
     assert CASES.keys() == {key for key, row in TABLE.items() if row is not None}
 
 
+@pytest.mark.tier("ci")
 @pytest.mark.parametrize("key", CASES)
 def test_a_setting_is_carried_over_or_named(directory, key):
     needed, setting, check = CASES[key]

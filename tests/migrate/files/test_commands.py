@@ -59,6 +59,7 @@ def test_export_and_import_say_that_tenant_policies_are_not_enforced(tmp_path, c
     assert "1 tenant policies in /zookeeper/tenants are NOT in force" in capsys.readouterr().out
 
 
+@pytest.mark.tier("ci")
 @pytest.mark.parametrize("is_live", [False, True])
 @pytest.mark.parametrize("prefix", [[], ["--prefix=/shop/secret"]])
 def test_an_export_that_would_drop_roles_needs_a_waiver(tmp_path, capsys, is_live, prefix):

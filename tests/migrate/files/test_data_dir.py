@@ -48,6 +48,7 @@ def assert_is(tree, truth):
     assert not tree.kept
 
 
+@pytest.mark.tier("ci")
 @pytest.mark.parametrize("name", files.NAMES)
 def test_a_real_directory_gives_what_its_server_had_and_survives_an_export(name, tmp_path):
     data, logs, truth = files.unpack(name, tmp_path)

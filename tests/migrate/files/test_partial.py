@@ -157,6 +157,7 @@ def test_ephemerals_have_a_session_and_no_children(quick_path):
     assert not {b"/1/child", b"/orphan"} & tree.nodes.keys()
 
 
+@pytest.mark.tier("ci")
 @given(
     st.lists(st.tuples(st.sampled_from("sadd"), st.sampled_from(PATHS), st.sampled_from(ACLS)), min_size=20), st.data()
 )

@@ -27,6 +27,9 @@ from znoded.migrate.in_place.processes import Process
 from znoded.migrate.in_place.steps import Action, Step
 from znoded.migrate.in_place.work_dir import Mark, WorkDir
 
+pytestmark = pytest.mark.tier("ci")
+
+
 COMMANDS = ["--restart-command", "false", "--stop-command", "false"]
 
 

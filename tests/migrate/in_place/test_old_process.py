@@ -23,6 +23,9 @@ from znoded.migrate.in_place.plan import make_plan, work_dir_of
 from znoded.migrate.in_place.ports import port_count
 from znoded.migrate.in_place.work_dir import WorkDir
 
+pytestmark = pytest.mark.tier("ci")
+
+
 MAIN = "org.apache.zookeeper.server.quorum.QuorumPeerMain"
 SKIP = "-Dzookeeper.skipACL=yes"
 

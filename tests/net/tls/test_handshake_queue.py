@@ -112,6 +112,7 @@ def test_a_port_whose_last_batch_was_just_full_is_no_backlog_for_ever():
     assert not backlog.exists()
 
 
+@pytest.mark.tier("ci")
 @pytest.mark.parametrize("patiences_s", [[3.3], [0.8], [10.0], [0.8, 3.3, 10.0]])
 def test_clients_that_give_up_and_retry_are_served_at_nearly_the_full_rate(patiences_s):
     """A client is back 0.15 s after its handshake began, unless it has given up by then."""

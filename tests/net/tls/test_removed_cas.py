@@ -81,6 +81,7 @@ class Port:
             self._factory.revocations.close_revoked()
 
 
+@pytest.mark.tier("ci")
 @pytest.mark.parametrize("encode", [pem, trust_store])
 @pytest.mark.parametrize(
     ("before", "after", "chain", "stays"),

@@ -13,6 +13,9 @@ from znoded.jute.ops import Op
 from znoded.recipes import CachedConfig, stat_check
 from znoded.tree.znode import STAT_BYTES
 
+pytestmark = pytest.mark.tier("ci")
+
+
 UNREADABLE = [make_acl("world", "anyone", write=True, create=True, delete=True, admin=True)]
 LARGE = b"x" * (stat_check.MAX_BATCHED_VALUE_BYTES + 1)
 

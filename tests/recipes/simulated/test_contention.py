@@ -7,6 +7,9 @@ from tests.methods.mutants.planted.locks import RECIPES
 from tests.methods.mutants.planting import planted
 from tests.recipes.simulated.contention import run, run_seeds
 
+pytestmark = pytest.mark.tier("ci")
+
+
 #: For each planted bug, the check that must fail.
 CHECKS = {
     "lock-lets-everybody-in": "one holder|tokens rise",

@@ -13,6 +13,9 @@ from znoded.jute.ops import Op
 from znoded.library_core import config_cache
 from znoded.recipes import ConfigUnavailable, Discovery, FencedElection, Instance, Leader, Registration
 
+pytestmark = pytest.mark.tier("ci")
+
+
 PATH = "/services/billing"
 NODE = f"{PATH}/h:1"
 PRIVATE = [make_digest_acl("alice", "secret", all=True)]

@@ -69,6 +69,7 @@ def test_a_missing_login_fails_each_start_at_once(file):
         assert (sim.app.threads, sim.app.open_sockets) == ([], [])
 
 
+@pytest.mark.tier("ci")
 @caches
 @pytest.mark.parametrize("hidden", [[PATH], [f"{PATH}/a", f"{PATH}/b"]], ids=["service", "instances"])
 def test_an_acl_fails_a_start_at_once_and_replaces_no_value(sim, other, service, enter, file, kind, hidden):

@@ -37,6 +37,7 @@ def test_a_standby_leads_as_soon_as_the_leader_closes(sim, client, other, terms)
     assert (sim.children(LOCK), sim.logged("WARNING")) == ([], [])
 
 
+@pytest.mark.tier("ci")
 @pytest.mark.parametrize("source", ["client", "hosts"])
 def test_it_leads_again_after_any_number_of_outages(sim, app, other, terms, source):
     with FencedLeader(app.client if source == "client" else "a", LOCK, terms) as leader:

@@ -16,6 +16,7 @@ PERSISTENT = [
 LATCH = f"{LOCK}/_c_1234-latch-"
 
 
+@pytest.mark.tier("ci")
 @pytest.mark.parametrize("name", [*PERSISTENT, "2147483600"])
 def test_a_persistent_child_neither_blocks_nor_leads(sim, client, other, name):
     other.create(f"{LOCK}/{name}")

@@ -96,6 +96,7 @@ def just_answered(server: GatedHarness, count: int) -> list[Client]:
     return clients
 
 
+@pytest.mark.tier("ci")
 @pytest.mark.parametrize(
     ("answered", "expected"),
     [

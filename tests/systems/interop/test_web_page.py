@@ -41,7 +41,7 @@ from znoded.admin.routes.changes import MAX_LISTED
 from znoded.recipes import FencedLock
 from znoded.zab_raft.membership.changes import MemberStatus
 
-pytestmark = pytest.mark.tier("ci", first=True)
+pytestmark = pytest.mark.tier("interop", first=True)
 
 
 @pytest.fixture(scope="module")
@@ -56,6 +56,7 @@ def client(server):
         yield client
 
 
+@pytest.mark.tier("ci")
 def test_a_default_install_shows_its_traffic_and_has_a_strict_policy(page, expect, server, client):
     policy = page.goto(url(server)).headers["content-security-policy"]
     assert "default-src 'none'" in policy
@@ -93,6 +94,7 @@ def test_the_history_counts_the_changes_that_it_cannot_list(page, expect, server
     expect(page.locator("main")).to_contain_text("Not listed: 2 more changes")
 
 
+@pytest.mark.tier("ci")
 def test_markup_stays_text_and_changes_show_live_and_as_diffs(page, expect, server, client):
     path = f"/markup/{MARKUP}"
     client.create(path, f"{MARKUP}\nkept\nold".encode(), makepath=True, ephemeral=True)
@@ -116,6 +118,7 @@ def test_markup_stays_text_and_changes_show_live_and_as_diffs(page, expect, serv
     expect(page.locator("pre.value")).to_have_text('{\n  "id": 12345678901234567890\n}')
 
 
+@pytest.mark.tier("ci")
 def test_acls_decide_by_the_identity_given_and_never_by_address(page, expect, server, client):
     client.add_auth("digest", "ann:pässword")
     client.create("/private", b"ann's", acl=[make_digest_acl("ann", "pässword", all=True)])
@@ -169,6 +172,7 @@ def test_sizes_are_measured_on_demand_and_leave_out_what_is_denied(page, expect,
     expect(names).to_have_text(["inner"])
 
 
+@pytest.mark.tier("ci")
 def test_a_subtrees_changes_name_their_authors_to_operators_and_the_command_that_undoes_them(
     page, expect, server, client
 ):
@@ -233,6 +237,7 @@ def test_the_load_names_busy_paths_and_clients_to_those_who_may_see_them(page, e
         thread.join()
 
 
+@pytest.mark.tier("ci")
 def test_locks_show_holders_tokens_and_queues(page, expect, server, client):
     kazoo = client.Lock("/locks/mixed", MARKUP)
     assert kazoo.acquire()
@@ -252,7 +257,6 @@ def test_locks_show_holders_tokens_and_queues(page, expect, server, client):
     expect(rows).to_contain_text(["holder10.0.0.7"])
 
 
-@pytest.mark.tier("interop")
 def test_the_load_shows_paths_that_are_written_in_turn_as_equal(page, expect, server, client):
     def write_in_turn():
         for path in cycle(paths):
@@ -272,7 +276,6 @@ def test_the_load_shows_paths_that_are_written_in_turn_as_equal(page, expect, se
         thread.join()
 
 
-@pytest.mark.tier("interop")
 def test_a_kazoo_semaphore_shows_its_leases_as_holders_and_its_lock_as_waiters(page, expect, server, client):
     first, second, third = (client.Semaphore("/pool/kazoo", name, max_leases=2) for name in ("one", "two", "three"))
     assert first.acquire()
@@ -294,7 +297,6 @@ def test_a_kazoo_semaphore_shows_its_leases_as_holders_and_its_lock_as_waiters(p
     expect(page.locator("main")).to_contain_text("Free")
 
 
-@pytest.mark.tier("interop")
 def test_a_curator_semaphore_does_not_count_the_lease_that_its_first_waiter_has_asked_for(page, expect, server, client):
     for name in "leases/one", "leases/two", "locks/three", "leases/three", "locks/four":
         folder, owner = name.split("/")
@@ -310,7 +312,6 @@ def test_a_curator_semaphore_does_not_count_the_lease_that_its_first_waiter_has_
     expect(page.locator("pre.value")).to_have_text("four")
 
 
-@pytest.mark.tier("interop")
 def test_every_filter_ignores_the_case_of_any_script(page, expect, start_server):
     server = start_server(f'[auth]\nsuper_digest = "{identity("super").removeprefix("digest:")}"\n')
     found = {"équipe": "Équipe-Zürich", "москва": "Москва", "STRASSE": "straße", "CAFÉ": "cafe\u0301"}
@@ -327,7 +328,6 @@ def test_every_filter_ignores_the_case_of_any_script(page, expect, start_server)
                 expect(page.locator(names)).to_have_text([re.compile(f"^/?{name}$")])
 
 
-@pytest.mark.tier("interop")
 def test_a_revert_command_says_what_else_it_undoes(page, expect, server, client):
     client.create("/undo/below", b"old", makepath=True)
     client.set("/undo", b"mistake")
@@ -344,7 +344,6 @@ def test_a_revert_command_says_what_else_it_undoes(page, expect, server, client)
     assert [client.get(path)[0] for path in ("/undo", "/undo/below")] == [b"", b"old"]
 
 
-@pytest.mark.tier("interop")
 def test_an_acl_change_shows_both_acls(page, expect, server, client):
     client.create("/rights")
     client.set_acls("/rights", [make_acl("world", "anyone", read=True), make_digest_acl(MARKUP, "pw", write=True)])
@@ -354,7 +353,6 @@ def test_an_acl_change_shows_both_acls(page, expect, server, client):
         expect(page.locator("main")).to_contain_text(f"ACL before{before}ACL after{after}")
 
 
-@pytest.mark.tier("interop")
 def test_keys_wait_for_the_rows_that_they_act_on(page, expect, server, client):
     transaction = client.transaction()
     for path in "/keys", *(f"/keys/n{number:03}" for number in range(400)), "/keys/n000/a", "/keys/n000/b":
@@ -378,7 +376,6 @@ def test_keys_wait_for_the_rows_that_they_act_on(page, expect, server, client):
     expect(page).to_have_url(url(server, "tree/keys/n211"))
 
 
-@pytest.mark.tier("interop")
 def test_the_cursor_keeps_its_name_and_no_filter_hides_an_opened_znode(page, expect, server, client):
     for name in "bcd":
         client.create(f"/steady/{name}", makepath=True)
@@ -441,6 +438,7 @@ def test_a_narrow_dark_screen_does_not_scroll_sideways(page, expect, server, cli
     expect(page.locator("body")).to_have_css("background-color", "rgb(245, 246, 249)")
 
 
+@pytest.mark.tier("ci")
 def test_a_follower_shows_a_failover_a_lost_quorum_and_its_own_restart(page, expect, tmp_path):
     with CellProcesses(tmp_path, lambda _number: "") as cell:
         old = cell.leader()
@@ -541,6 +539,7 @@ def test_a_tenant_shows_its_usage_to_those_with_a_role(page, expect, start_serve
         expect(page.locator("main table")).to_contain_text(text)
 
 
+@pytest.mark.tier("ci")
 def test_the_page_works_behind_the_login_of_the_browser(browser, expect, tmp_path):
     toml = '[admin]\nrequire = ["sasl", "token"]\n[auth.sasl_users]\nops = "secret"\n'
     with ServerProcess(tmp_path, toml) as server:
@@ -582,6 +581,7 @@ def other(editable):
         yield client
 
 
+@pytest.mark.tier("ci")
 def test_a_default_install_offers_no_edit(page, expect, server):
     page.goto(url(server, "tree/zookeeper"))
     expect(page.locator("#about")).to_contain_text("read-only")
@@ -589,6 +589,7 @@ def test_a_default_install_offers_no_edit(page, expect, server):
     expect(page.locator("main").get_by_role("button")).to_have_count(0)
 
 
+@pytest.mark.tier("ci")
 def test_hostile_text_is_created_and_a_delete_checks_the_version(page, expect, editable, other):
     other.create("/made", acl=[make_acl("world", "anyone", read=True, write=True, create=True, delete=True)])
     page.goto(url(editable, "tree/made"))
@@ -611,6 +612,7 @@ def test_hostile_text_is_created_and_a_delete_checks_the_version(page, expect, e
     assert other.get_children("/made") == []
 
 
+@pytest.mark.tier("ci")
 def test_the_text_survives_refreshes_and_each_kind_of_conflict(page, expect, editable, other):
     def conflicts(what):
         press(page, "Review", "Save")
@@ -634,6 +636,7 @@ def test_the_text_survives_refreshes_and_each_kind_of_conflict(page, expect, edi
     assert other.get("/contested")[0] == b"mine"
 
 
+@pytest.mark.tier("ci")
 def test_a_refused_write_succeeds_after_a_sign_in_and_sessions_show_logins(page, expect, editable, other):
     other.add_auth("digest", "<b>ann:pw")
     other.add_auth("digest", "only-a-secret")
@@ -666,6 +669,7 @@ VALUES = {
 }
 
 
+@pytest.mark.tier("ci", only=["binary", "mixed"])
 @pytest.mark.parametrize("name", VALUES)
 def test_an_edit_changes_no_other_byte(page, expect, editable, other, name):
     value, typed = VALUES[name]
@@ -731,6 +735,7 @@ def test_broken_json_gets_a_warning_and_can_be_saved(page, expect, editable, oth
     assert other.get(path)[0] == new.encode()
 
 
+@pytest.mark.tier("ci")
 def test_a_child_gets_no_acl_that_its_parent_has_lost(page, expect, editable, other):
     other.create("/closing")
     page.goto(url(editable, "tree/closing"))
@@ -758,7 +763,6 @@ def press_and_lose_the_answer(page, expect, *names: str) -> None:
     expect(page.locator(".editor")).to_contain_text("may or may not be committed")
 
 
-@pytest.mark.tier("interop")
 def test_a_write_whose_answer_was_lost_is_already_done(page, expect, editable, other):
     other.create("/lost")
     page.goto(url(editable, "tree/lost"))
@@ -780,7 +784,6 @@ def test_a_write_whose_answer_was_lost_is_already_done(page, expect, editable, o
     expect(page).to_have_url(url(editable, "tree/lost"))
 
 
-@pytest.mark.tier("interop")
 def test_a_lost_answer_is_told_apart_from_the_writes_of_others(page, expect, editable, other):
     other.create("/unsure/old", makepath=True)
     page.goto(url(editable, "tree/unsure"))
@@ -820,7 +823,6 @@ AS_SEEN = """(element) => {
 PEACE, WORLD = "שלום", "عالم"
 
 
-@pytest.mark.tier("interop")
 def test_right_to_left_text_keeps_its_place_in_paths_and_values(page, expect, editable, other):
     def check(selector, text):
         """Only the letters of each word run from right to left."""
@@ -864,7 +866,6 @@ def test_right_to_left_text_keeps_its_place_in_paths_and_values(page, expect, ed
         check(selector, text)
 
 
-@pytest.mark.tier("interop")
 def test_every_view_can_be_read_in_a_window_of_375_px(page, expect, editable, other):
     def check(text):
         expect(page.locator("body")).to_contain_text(text)
@@ -915,6 +916,7 @@ FRAME = """(src) => new Promise((onload) =>
   document.body.append(Object.assign(document.createElement("iframe"), { src, onload })))"""
 
 
+@pytest.mark.tier("ci")
 def test_a_certificate_writes_from_the_own_page_and_from_no_other(browser, expect, tmp_path):
     pki, api_port = Pki(tmp_path), free_port()
     tls, pem = f'tls = {{certificate = "{pki.issue("server").pem}", client_ca = "{pki.ca}"}}', pki.issue("ops").pem
@@ -945,7 +947,6 @@ def test_a_certificate_writes_from_the_own_page_and_from_no_other(browser, expec
         assert client.exists("/forged")
 
 
-@pytest.mark.tier("interop")
 def test_a_follower_and_a_proxy_edit_and_show_the_roles_and_the_logins_at_others(page, expect, tmp_path):
     toml = f'{EDIT}[auth]\nsuper_digest = "{identity("super").removeprefix("digest:")}"\n'
     with (
@@ -967,7 +968,6 @@ def test_a_follower_and_a_proxy_edit_and_show_the_roles_and_the_logins_at_others
             expect(page.locator("section", has_text="Your role")).to_contain_text("digest:<b>ann:xwriter")
 
 
-@pytest.mark.tier("interop")
 def test_the_page_of_a_cell_edits_only_what_belongs_there(page, expect, tmp_path):
     with Tier(tmp_path, more=EDIT) as tier:
         tier.start(tier.east, tier.west, tier.proxy)
@@ -981,7 +981,6 @@ def test_the_page_of_a_cell_edits_only_what_belongs_there(page, expect, tmp_path
         expect(page.locator(".editor")).to_contain_text("this tenant is in cell west")
 
 
-@pytest.mark.tier("interop")
 def test_a_server_with_workers_and_a_required_login_is_edited_after_a_sign_in(page, expect, tmp_path):
     toml = f'{EDIT}[client]\nworkers = 1\n[auth]\nrequire = ["sasl"]\nsasl_users.ann = "pw"'
     with ServerProcess(tmp_path, toml) as server:

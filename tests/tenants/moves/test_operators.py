@@ -16,6 +16,8 @@ from znoded.tree.migration.state import Migration
 from znoded.tree.migration.state import Phase as MigrationPhase
 from znoded.tree.moves.state import NEVER_MOVED, Phase
 
+pytestmark = pytest.mark.tier("ci")
+
 
 @pytest.fixture
 def source() -> MemoryCell:

@@ -271,6 +271,7 @@ def test_the_log_is_what_was_appended_last_however_writes_complete(calls: list[t
         assert [entry.term for entry in slices] == model
 
 
+@pytest.mark.tier("ci")
 @given(st.data(), st.lists(st.tuples(st.booleans(), st.sampled_from(EntryKind), st.binary(max_size=3)), max_size=12))
 def test_stored_entries_stay_what_they_were_however_far_they_are_applied(
     data: st.DataObject, drawn: list[tuple[bool, EntryKind, bytes]]

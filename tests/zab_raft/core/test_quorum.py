@@ -22,6 +22,7 @@ def naive_committed(voters: frozenset[int], acknowledged: dict[int, int]) -> int
     return 0
 
 
+@pytest.mark.tier("ci")
 @given(VOTERS.filter(bool), ACKNOWLEDGED)
 def test_committed_is_what_a_majority_has(voters: frozenset[int], acknowledged: dict[int, int]) -> None:
     assert quorum.committed(voters, acknowledged) == naive_committed(voters, acknowledged)

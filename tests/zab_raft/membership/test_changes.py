@@ -112,6 +112,7 @@ class TestSynced:
         assert synced({1: progress(many), 2: progress(0)}, 0, lambda _raft_id: True) == {1, 2}
 
 
+@pytest.mark.tier("ci")
 @given(st.lists(st.tuples(st.sets(st.integers(1, 6)), st.sets(st.integers(1, 6)), st.booleans()), max_size=8))
 def test_any_row_of_changes_leads_the_core_to_the_membership(rows: list[tuple[set[int], set[int], bool]]) -> None:
     membership, configuration = THREE, VOTERS

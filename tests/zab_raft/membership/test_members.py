@@ -135,6 +135,7 @@ def test_an_unknown_role_or_a_text_that_is_none_is_refused() -> None:
             Membership.decode(damaged)
 
 
+@pytest.mark.tier("ci")
 @given(st.lists(st.tuples(st.sets(st.integers(1, 6)), st.sets(st.integers(1, 6))), max_size=8))
 def test_no_id_is_used_twice(changes: list[tuple[set[int], set[int]]]) -> None:
     membership, highest_id, owners = THREE, 3, {1: 1, 2: 2, 3: 3}

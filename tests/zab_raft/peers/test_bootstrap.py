@@ -86,6 +86,7 @@ def test_two_cells_are_not_joined() -> None:
     assert "the members belong to different clusters: member 1 belongs to 0001" in decision.why
 
 
+@pytest.mark.tier("ci")
 @given(st.data())
 def test_no_two_members_found_a_cell(data: st.DataObject) -> None:
     """All ask at the same time, and each hears some of the others."""

@@ -39,6 +39,7 @@ ANSWERS = st.one_of(
 )
 
 
+@pytest.mark.tier("ci")
 @given(ANSWERS)
 def test_an_answer_comes_back_as_it_was(answer):
     assert decode_response(encode_response(answer)) == answer

@@ -167,6 +167,7 @@ def test_a_late_voter_joins_beside_a_member_under_repair_only_if_it_is_bound(qui
         stop_waiting(cell[2])
 
 
+@pytest.mark.tier("ci")
 @pytest.mark.parametrize("is_written", [False, True])
 def test_a_seed_yields_only_to_a_cluster_with_a_write(quick_path: Path, is_written: bool) -> None:
     cell = Cell(quick_path / "cell", level=CURRENT, heals=True).start()

@@ -31,6 +31,7 @@ def test_a_message_for_the_leader_reaches_only_the_leader(quick_path):
     assert [member.replica.file_reports() for member in cell.running] == [{2: b"file of 2", 3: b"file of 3"}, {}, {}]
 
 
+@pytest.mark.tier("ci")
 def test_a_message_without_a_handler_is_dropped(quick_path):
     cell, heard = listening(quick_path, FrameKind.USAGE)
     cell[2].replica.bus.send(FrameKind.PROXIES, b"nobody listens")

@@ -64,6 +64,7 @@ CHANGES = {
 }
 
 
+@pytest.mark.tier("ci")
 @pytest.mark.parametrize("change", CHANGES)
 def test_a_change_brings_back_the_full_rate_within_a_tick(cell, runs, change):
     CHANGES[change](cell)

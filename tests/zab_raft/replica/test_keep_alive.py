@@ -23,6 +23,7 @@ def be_busy(cell, numbers, seconds, keeps_alive=True):
     cell.run(1)
 
 
+@pytest.mark.tier("ci")
 @pytest.mark.parametrize("numbers", [(1,), (2, 3)], ids=["leader", "followers"])
 @pytest.mark.parametrize("keeps_alive", [True, False])
 def test_the_term_lasts_only_with_signs_of_life(tmp_path, numbers, keeps_alive):

@@ -294,6 +294,7 @@ def test_loose_items_are_written_once_however_many(tmp_path: Path, monkeypatch: 
     assert store.get(LOOSE, b"049") == bytes(1000)
 
 
+@pytest.mark.tier("ci")
 @pytest.mark.usefixtures("small_transactions")
 @pytest.mark.parametrize("is_reopened", [False, True])
 @pytest.mark.parametrize("commits", range(12))

@@ -21,6 +21,9 @@ from znoded.zab_raft.storage.log_reader import LogReader
 from znoded.zab_raft.storage.recovery import Recovery
 from znoded.zab_raft.storage.segment import encode_entries
 
+pytestmark = pytest.mark.tier("ci")
+
+
 STATE = HardState(1, 1, 0)
 on_linux = pytest.mark.skipif(sys.platform != "linux", reason="it needs /proc")
 

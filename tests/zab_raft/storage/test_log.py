@@ -281,6 +281,7 @@ def test_a_start_waits_for_the_disk_as_often_for_a_large_segment(tmp_path: Path,
     assert (tmp_path / "0000000000000001.log").stat().st_blocks * 512 >= segment_bytes
 
 
+@pytest.mark.tier("ci")
 def test_the_directory_is_synced_when_a_segment_comes_or_goes(tmp_path: Path) -> None:
     files = Mock(wraps=Files())
     log = Log(str(tmp_path), SEGMENT_BYTES, files)

@@ -22,6 +22,9 @@ from tests.zab_raft.core.explore.search import Counterexample, Explorer, Search,
 from tests.zab_raft.core.explore.state_key import LEFT_OUT, state_key
 from tests.zab_raft.core.scenario import Scenario, played
 
+pytestmark = pytest.mark.tier("mutants")
+
+
 BUGS = {mutant.name: mutant for mutant in MUTANTS} | {
     "forgotten-vote": Mutant("forgotten-vote", "raft.py", "self.vote = hard_state.vote", "self.vote = NOBODY"),
     "wrong-data": Mutant(

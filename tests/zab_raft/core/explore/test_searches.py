@@ -7,6 +7,8 @@ from tests.zab_raft.core.explore.bounds import MEMBER_KINDS, NETWORK_KINDS
 from tests.zab_raft.core.explore.search import Explorer
 from tests.zab_raft.core.explore.searches import LARGE, SMALL
 
+pytestmark = pytest.mark.tier("ci")
+
 
 @pytest.mark.parametrize("search", SMALL, ids=lambda search: search.name)
 def test_a_small_search_finds_no_fault(search):

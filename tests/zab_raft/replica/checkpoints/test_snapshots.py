@@ -156,6 +156,7 @@ def test_own_commands_that_came_with_a_snapshot_are_done(quick_path: Path) -> No
     cell.check()
 
 
+@pytest.mark.tier("ci")
 def test_leader_that_never_heard_that_its_snapshot_arrived_goes_on_behind_it(quick_path: Path) -> None:
     cell = Cell(quick_path).start()
     lag_behind_the_log(cell)

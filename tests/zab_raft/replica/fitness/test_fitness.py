@@ -52,6 +52,7 @@ def lose_one_packet(member, has_fault):
     member._peers.has_any_loss = lambda: has_fault
 
 
+@pytest.mark.tier("ci")
 @pytest.mark.parametrize(("fault", "number"), [(lack_memory, 2), (lack_memory, 1), (lose_one_packet, 2)])
 def test_reports_are_rare_before_and_after_a_fault_and_frequent_from_its_first_tick(cell, fault, number):
     assert reports_in(cell, 3) == 3
@@ -120,6 +121,7 @@ def test_voters_stand_by_raft_id_until_each_has_reported(cell):
     assert fitness.campaign_order(frozenset({2, 3})) == [2, 3]
 
 
+@pytest.mark.tier("ci")
 @pytest.mark.parametrize(("slow", "is_slow"), [((1,), False), ((1, 2), True), ((2, 3), True)])
 def test_the_fsync_time_of_the_cluster_is_that_of_its_median_member(cell, slow, is_slow):
     for _ in range(8):

@@ -264,6 +264,7 @@ def test_leader_whose_disk_was_full_before_hands_over(quick_path: Path) -> None:
     cell.check()
 
 
+@pytest.mark.tier("ci")
 def test_member_whose_disk_is_full_starts_with_the_room_its_log_has(
     quick_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:

@@ -41,6 +41,7 @@ def vote_early(raft):
     raft.send(VoteResponse(2, 3, raft.term + 1, False, True, 0, 0))
 
 
+@pytest.mark.tier("ci")
 @pytest.mark.parametrize(
     ("plant", "message"),
     [

@@ -4,6 +4,8 @@ from __future__ import annotations
 
 from pathlib import Path
 
+import pytest
+
 from tests.zab_raft.replica.harness import Cell
 from tests.zab_raft.replica.journal import command
 from znoded.zab_raft.replica.loop.own_proposals import MAX_IN_FLIGHT_BYTES, ChangeRequest, OwnProposals
@@ -11,6 +13,7 @@ from znoded.zab_raft.replica.loop.own_proposals import MAX_IN_FLIGHT_BYTES, Chan
 URGENT = command(9, 1)
 
 
+@pytest.mark.tier("ci")
 def test_an_urgent_command_overtakes_writes_that_wait_and_a_full_tail(tmp_path: Path) -> None:
     cell = Cell(tmp_path, segment_bytes=1 << 22).start()
     leader = cell[1].replica

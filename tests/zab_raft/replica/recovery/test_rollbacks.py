@@ -229,6 +229,7 @@ def test_a_survivor_that_was_out_of_reach_keeps_its_data_until_it_is_emptied(
     all_have(cell, cell.write(2))
 
 
+@pytest.mark.tier("ci")
 def test_a_conflict_does_not_keep_the_quorum_from_restarting_and_outlasts_many_elections(quick_path):
     cell, lost = forked(quick_path, elections=3, writes_since=20)
     cell[3].start()

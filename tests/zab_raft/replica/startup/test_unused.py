@@ -151,6 +151,7 @@ class DyingFiles(Files):
         super().replace(path, content)
 
 
+@pytest.mark.tier("ci")
 def test_a_kill_at_any_step_leaves_the_directory_unused(quick_path):
     first = ran_in_cluster(quick_path / "first")
     for steps in count():
