@@ -1,6 +1,6 @@
 """The searches of `make explore`.
 
-Each of `SMALL` aims at one danger, with few events, and also runs in `make test`. Most have a wide twin in `LARGE`: the
+Each of `SMALL` aims at one danger, with few events, and also runs in CI. Most have a wide twin in `LARGE`: the
 same start, followed by any one or two events of any kind. The other large searches allow longer runs of some kinds.
 """
 
