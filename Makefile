@@ -144,8 +144,8 @@ kubernetes: $(VENV)/installed-test helm control-plane ## test the Helm chart und
 	$(BIN)/python -m tests.systems.kubernetes $(ARGS)
 
 containers: $(VENV)/installed-test ## test the image, the compose file's commands and the systemd unit; needs root; see docs/operate/systemd.md
-	$(BIN)/python -m tests.container.base
-	unshare --net --pid --mount-proc --fork --kill-child $(BIN)/python -m pytest tests/container/check_*.py
+	$(BIN)/python -m tests.deploy.container.base
+	unshare --net --pid --mount-proc --fork --kill-child $(BIN)/python -m pytest tests/deploy/container/check_*.py
 
 rollout: $(VENV)/installed-test ## set up and change a cluster as the manual says, with Ansible and sshd; needs root; see CONTRIBUTING.md
 	$(INSTALL) 'ansible-core>=2.14' ansible-lint

@@ -28,7 +28,7 @@ LAYERS = [
     {"command_table"},
     {"command_dispatch"},
     {"command"},
-    {"__main__", "container"},
+    {"__main__"},  # in any package
 ]
 #: The public libraries, which import nothing of the server.
 LIBRARIES = {"client", "recipes", "fencing", "testing"}

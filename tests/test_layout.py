@@ -101,7 +101,8 @@ def upward_findings(names_in) -> list[str]:
     """Those of `names_in(path)` that the package of each source file may not import."""
 
     def upward_names(path):
-        allowed = MAY_IMPORT[package_of(path)] | {package_of(path), "__version__"}
+        allowed = MAY_IMPORT[path.stem if path.stem == "__main__" else package_of(path)]
+        allowed = allowed | {package_of(path), "__version__"}
         return [name for name in names_in(path) if name.startswith("znoded.") and name.split(".")[1] not in allowed]
 
     return findings([path for path in SOURCES if package_of(path) != "__init__"], upward_names)
@@ -109,6 +110,7 @@ def upward_findings(names_in) -> list[str]:
 
 def test_a_package_imports_only_the_packages_below_it() -> None:
     assert not upward_findings(imports_of)
+    assert not findings(SOURCES, lambda path: [name for name in imports_of(path) if ".__main__" in name])
 
 
 def test_a_package_loads_no_higher_one_by_a_string() -> None:

@@ -10,7 +10,7 @@ from tests.support.ports import free_ports
 from znoded.config import load_toml, load_zoo_cfg
 from znoded.config.dynamic_file import DynamicFile
 from znoded.config.old_ensemble import read_ensemble
-from znoded.container.variables import Variables
+from znoded.deploy.container.variables import Variables
 from znoded.migrate.checks.named import Problem
 from znoded.migrate.checks.settings import differences
 from znoded.migrate.in_place.plan import make_plan

@@ -11,7 +11,7 @@ from typing import NamedTuple
 
 import yaml
 
-from tests.container.base import run
+from tests.deploy.container.base import run
 from tests.support.server_process import ROOT
 
 CHART = ROOT / "charts" / "znoded"

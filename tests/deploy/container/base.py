@@ -1,4 +1,4 @@
-"""`python -m tests.container.base` fetches what `make containers` needs: a Debian from debootstrap, and wheels.
+"""`python -m tests.deploy.container.base` fetches what `make containers` needs: a Debian from debootstrap, and wheels.
 
 The checks themselves have no network. The Debian packages that they install are in the base's cache.
 """

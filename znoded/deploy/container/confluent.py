@@ -5,7 +5,7 @@ from __future__ import annotations
 import re
 from collections.abc import Iterator
 
-from znoded.container.environment import Environment, Line
+from znoded.deploy.container.environment import Environment, Line
 
 _TLS_KEYS = """clientAuth keyStore.location keyStore.password keyStore.type trustStore.location trustStore.password
     trustStore.type enabledProtocols ciphersuites context.supplier.class hostnameVerification clientHostnameVerification

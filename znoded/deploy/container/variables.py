@@ -9,8 +9,8 @@ from znoded.common.addresses import is_port
 from znoded.config.values import shown
 from znoded.config.zoo_cfg.sources import FLAG_VARIABLES
 from znoded.config.zookeeper_data import find_zookeeper_data
-from znoded.container import ContainerError, bitnami, confluent, user, volumes
-from znoded.container.environment import Environment, Line
+from znoded.deploy.container import ContainerError, bitnami, confluent, user, volumes
+from znoded.deploy.container.environment import Environment, Line
 
 DIRECTORIES = {"ZOO_CONF_DIR": "/conf", "ZOO_DATA_DIR": "/data", "ZOO_DATA_LOG_DIR": "/datalog", "ZOO_LOG_DIR": "/logs"}
 #: Variable -> its key in zoo.cfg, and its default. A key without a value is left out.

@@ -14,7 +14,7 @@ from typing import NamedTuple
 
 from znoded.common.volume import CATCHING_UP_FILE
 from znoded.common.word_client import parse_mode, send_word
-from znoded.container import ContainerError
+from znoded.deploy.container import ContainerError
 
 TIMEOUT_S = 4
 _RECORD = "listeners.json"

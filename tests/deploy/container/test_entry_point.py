@@ -8,7 +8,7 @@ import shutil
 import pytest
 from kazoo.exceptions import KazooException
 
-from tests.container.entry_point import STAYING_ROOT, Container
+from tests.deploy.container.entry_point import STAYING_ROOT, Container
 from tests.migrate.zookeeper_files import unpack
 from tests.process.twistd import TIMEOUT_S, client
 from tests.support.server_process import free_port

@@ -13,8 +13,8 @@ from pathlib import Path
 
 import pytest
 
-from tests.container.base import BASE, DOCKERFILE, SUITE, WHEELS, run
-from tests.container.conftest import PRIVATE_TEXT
+from tests.deploy.container.base import BASE, DOCKERFILE, SUITE, WHEELS, run
+from tests.deploy.container.conftest import PRIVATE_TEXT
 from tests.process.twistd import TIMEOUT_S, client, running
 from tests.support.server_process import ROOT
 from tests.support.waiting import wait_until

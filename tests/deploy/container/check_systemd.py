@@ -8,7 +8,7 @@ import subprocess
 
 import pytest
 
-from tests.container.base import BASE, SYSTEMD_PACKAGES, WHEELS, run
+from tests.deploy.container.base import BASE, SYSTEMD_PACKAGES, WHEELS, run
 from tests.support.server_process import ROOT
 
 pytestmark = pytest.mark.tier("containers")

@@ -8,7 +8,7 @@ import pytest
 
 from tests.migrate.zookeeper_files import unpack
 from znoded.config import load_zoo_cfg
-from znoded.container import start, user, volumes
+from znoded.deploy.container import start, user, volumes
 
 ANONYMOUS = "/var/lib/docker/volumes/" + "0f" * 32 + "/_data"
 NAMED = "/var/lib/docker/volumes/app_zoo/_data"

@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.container.base import run
+from tests.deploy.container.base import run
 from tests.faults.partitions.network import Router
 from tests.support.server_process import ROOT
 

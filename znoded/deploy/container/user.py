@@ -5,7 +5,7 @@ from __future__ import annotations
 import os
 from collections.abc import Iterable, Iterator
 
-from znoded.container import ContainerError, warn
+from znoded.deploy.container import ContainerError, warn
 
 #: The uid and gid in ZooKeeper's official image. That user owns the volumes and key stores made for that image.
 ZOOKEEPER = (1000, 1000)

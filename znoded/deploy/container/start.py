@@ -18,9 +18,9 @@ from znoded.config.znoded_data import is_znoded_directory
 from znoded.config.zoo_cfg.servers import WILDCARDS
 from znoded.config.zoo_cfg.sources import JAAS_FILE, SCRIPTS
 from znoded.config.zookeeper_data import find_zookeeper_data
-from znoded.container import ContainerError, probes, user, volumes, warn
-from znoded.container.environment import Line
-from znoded.container.variables import FOR_ZOO_CFG, Variables
+from znoded.deploy.container import ContainerError, probes, user, volumes, warn
+from znoded.deploy.container.environment import Line
+from znoded.deploy.container.variables import FOR_ZOO_CFG, Variables
 from znoded.member.offline_tree import OfflineTree, may_have_writes
 from znoded.migrate.files.importer import zookeeper_may_have_writes
 from znoded.zab_raft.replica.startup.unused import is_unused_at

@@ -11,7 +11,7 @@ from pathlib import Path
 import pytest
 import yaml
 
-from tests.container.entry_point import ENTRY_POINT, Container
+from tests.deploy.container.entry_point import ENTRY_POINT, Container
 from tests.migrate.zookeeper_files import unpack
 from tests.process.twistd import TIMEOUT_S, client
 from tests.support.pki import Pki

@@ -6,11 +6,11 @@ import os
 
 import pytest
 
-from tests.container.file_system import ANONYMOUS, NAMED, configured, mount, put_zookeeper_data
-from tests.container.file_system import root as root
+from tests.deploy.container.file_system import ANONYMOUS, NAMED, configured, mount, put_zookeeper_data
+from tests.deploy.container.file_system import root as root
 from tests.support.pki import Pki
-from znoded.container import ContainerError, user
-from znoded.container.variables import Variables
+from znoded.deploy.container import ContainerError, user
+from znoded.deploy.container.variables import Variables
 
 BITNAMI, DATA, LOG = "bitnami/zookeeper/data", "var/lib/zookeeper/data", "var/lib/zookeeper/log"
 OURS = {"data": ANONYMOUS, "datalog": ANONYMOUS}

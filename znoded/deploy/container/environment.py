@@ -9,7 +9,7 @@ from typing import NamedTuple
 from znoded.common.input_files import read_text
 from znoded.config.values import shown
 from znoded.config.zoo_cfg.translation import is_on
-from znoded.container import ContainerError
+from znoded.deploy.container import ContainerError
 
 #: Matches the variables that Kubernetes injects for a Service, other than those with `tcp://` values.
 _SERVICE_LINK = re.compile(r".*_(SERVICE_(HOST|PORT).*|PORT_[0-9]+_TCP.*)")

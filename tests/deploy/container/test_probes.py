@@ -3,8 +3,8 @@
 import pytest
 
 from znoded.common.volume import CATCHING_UP_FILE
-from znoded.container import probes
-from znoded.container.__main__ import main
+from znoded.deploy.container import probes
+from znoded.deploy.container.__main__ import main
 
 CLIENT, ADMIN = ("client.invalid", 12), ("admin.invalid", 34)
 SERVING, WAITING = "Zxid: 0x5\nMode: follower\n", "not currently serving requests\n"

@@ -11,11 +11,11 @@ from pathlib import Path
 
 from tests.process.twistd import ENVIRONMENT, running
 
-ENTRY_POINT = [sys.executable, "-m", "znoded.container"]
+ENTRY_POINT = [sys.executable, "-m", "znoded.deploy.container"]
 VOLUMES = {"ZOO_CONF_DIR": "conf", "ZOO_DATA_DIR": "data", "ZOO_DATA_LOG_DIR": "datalog", "ZOO_LOG_DIR": "logs"}
-_PRELUDE = "import runpy, znoded.container.user as user; user.ZOOKEEPER = user.BITNAMI = 0, 0"
+_PRELUDE = "import runpy, znoded.deploy.container.user as user; user.ZOOKEEPER = user.BITNAMI = 0, 0"
 #: An ordinary user may not be allowed to read this checkout or its Python.
-STAYING_ROOT = [sys.executable, "-c", f"{_PRELUDE}; runpy.run_module('znoded.container', run_name='__main__')"]
+STAYING_ROOT = [sys.executable, "-c", f"{_PRELUDE}; runpy.run_module('znoded.deploy.container', run_name='__main__')"]
 
 
 class Container:

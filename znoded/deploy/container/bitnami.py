@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
-from znoded.container import ContainerError
-from znoded.container.environment import Environment, Line, items_of
+from znoded.deploy.container import ContainerError
+from znoded.deploy.container.environment import Environment, Line, items_of
 
 CLIENT_AUTH, QUORUM_AUTH = "ZOO_ENABLE_AUTH", "ZOO_ENABLE_QUORUM_AUTH"
 CLIENT_TLS, QUORUM_TLS = "ZOO_TLS_CLIENT_ENABLE", "ZOO_TLS_QUORUM_ENABLE"

@@ -8,13 +8,13 @@ from pathlib import Path
 import pytest
 import yaml
 
-from tests.container.file_system import ANONYMOUS, NAMED, configured, mount, put_zookeeper_data
-from tests.container.file_system import root as root
+from tests.deploy.container.file_system import ANONYMOUS, NAMED, configured, mount, put_zookeeper_data
+from tests.deploy.container.file_system import root as root
 from tests.migrate.zookeeper_files import unpack
 from tests.support.server_process import ROOT
 from znoded.common.volume import KEEP_LOG_FILE
 from znoded.config import parse
-from znoded.container import ContainerError, probes, start
+from znoded.deploy.container import ContainerError, probes, start
 from znoded.zab_raft.storage.directory import DataDirectory
 
 THREE = "server.1=zoo1:2888:3888{0} server.2={1}:2888:3888{0}\n server.3=zoo3:2888:3888{0}\n"

@@ -1,4 +1,4 @@
-"""`python -m znoded.container COMMAND...`, which the image's `/docker-entrypoint.sh` runs.
+"""`python -m znoded.deploy.container COMMAND...`, which the image's `/docker-entrypoint.sh` runs.
 
 Health checks come every few seconds, so the server's modules are imported only by the commands that need them.
 """
@@ -9,7 +9,7 @@ import os
 import signal
 import sys
 
-from znoded.container import ContainerError, probes, warn
+from znoded.deploy.container import ContainerError, probes, warn
 
 SERVE = ["zkServer.sh", "start-foreground"]
 NOT_FOUND = 127
@@ -38,7 +38,7 @@ def _run(name: str, command: list[str]) -> int:
         return probes.status()
 
     from znoded.command import main as znoded
-    from znoded.container import start
+    from znoded.deploy.container import start
 
     if name == "zkCli.sh":
         return znoded(probes.zk_cli_arguments(arguments))
