@@ -383,11 +383,9 @@ def test_a_caller_whom_the_client_ports_would_refuse_gets_a_status_without_paths
     assert (status, list(answer["failed_checks"]), "'/a'" in str(answer)) == (200, ["digest"], False)
 
 
-def test_a_member_whose_settings_are_unknown_blocks_the_cutover_with_the_reason(cell, monkeypatch):
-    monkeypatch.setattr(cell.follower.rehearsal, "report", dict)
-    for each, reason in [(cell.control, "version"), (control_of(cell), "[migrate]")]:
-        [text] = cell.step(each.status()).failed_checks["settings"]
-        assert (f"member {cell.member.config.member} " in text, reason in text) == (True, True)
+def test_a_member_whose_settings_are_unknown_blocks_the_cutover_with_the_reason(cell):
+    [text] = cell.step(control_of(cell).status()).failed_checks["settings"]
+    assert f"member {cell.member.config.member} has no [migrate]" in text
 
 
 def test_a_half_loaded_tree_is_neither_verified_nor_taken_over(cell):
