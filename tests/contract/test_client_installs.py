@@ -103,7 +103,7 @@ def test_the_examples_run_against_a_cluster_from_init_by_a_profile(alone, tmp_pa
             (tmp_path / "example.py").write_text(re.sub(r"127\.0\.0\.1:\d+", "app/app.toml", program))
             printed += machine.run(f"{alone.python} example.py")
     assert re.search(r"led in epoch \d+\n", printed)
-    assert printed.endswith("10.0.0.7 8000 a\n['10.0.0.8:8000']\n")
+    assert printed.endswith("10.0.0.7 8000 {'zone': 'a'}\n['10.0.0.8:8000']\n")
 
 
 def test_the_examples_of_the_discovery_page_run(alone):
@@ -113,7 +113,7 @@ def test_the_examples_of_the_discovery_page_run(alone):
             for block in examples_of("develop/service-discovery.md")
         ]
         printed = [alone.output(alone.python, "-c", block) for block in blocks]
-    assert "".join(printed) == "10.0.0.7 8000 a\n['10.0.0.8:8000']\n"
+    assert "".join(printed) == "10.0.0.7 8000 {'zone': 'a'}\n['10.0.0.8:8000']\n"
 
 
 def test_the_examples_of_the_testing_page_pass(with_pytest):

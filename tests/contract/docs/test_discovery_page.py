@@ -26,7 +26,7 @@ def server():
 def test_the_examples_find_their_instances(server, capsys):
     for block in re.findall(r"^```python\n(.*?)^```$", PAGE, re.M | re.S):
         exec(block.replace("127.0.0.1:2181", server.hosts).replace("127.0.0.1:2380", server.api_hosts), {})
-    assert capsys.readouterr().out == "10.0.0.7 8000 a\n['10.0.0.8:8000']\n"
+    assert capsys.readouterr().out == "10.0.0.7 8000 {'zone': 'a'}\n['10.0.0.8:8000']\n"
 
 
 def test_an_instance_stays_registered_when_the_session_that_it_gave_up_expires(server):
