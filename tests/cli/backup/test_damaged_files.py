@@ -135,7 +135,7 @@ SET_ASIDE = {
 CASES = [*itertools.product(("standalone", "member"), DAMAGE), *(("member", name) for name in SET_ASIDE)]
 
 
-@pytest.mark.tier("test", only=["member-no meta", "member-repair", "standalone-checkpoint and tail"])
+@pytest.mark.tier("ci", only=["member-no meta", "member-repair", "standalone-checkpoint and tail"])
 @pytest.mark.parametrize(("kind", "name"), CASES)
 def test_both_commands_show_the_loss_and_go_on_only_with_the_flag(originals, tmp_path, kind, name):
     data, new = shutil.copytree(originals[kind], tmp_path / "the data"), tmp_path / "new"

@@ -19,6 +19,8 @@ from znoded.cli.subtree import writer
 from znoded.cli.subtree.dump_format import parse_dump
 from znoded.jute.ops import Op
 
+pytestmark = pytest.mark.tier("ci")
+
 
 def during_the_question(scene, action):
     pending = [action]

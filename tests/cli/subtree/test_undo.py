@@ -14,6 +14,8 @@ from tests.cli.znodes.tree_commands import ANN, ONLY_ANN
 from znoded.cli.connection import zk_client
 from znoded.cli.subtree.writer import Writer
 
+pytestmark = pytest.mark.tier("ci")
+
 
 @pytest.fixture
 def hosts(memory_server):
@@ -25,7 +27,6 @@ def other(memory_network):
     return memory_network.start()
 
 
-@pytest.mark.tier("ci")
 @pytest.mark.parametrize("has_admin", [True, False])
 def test_an_undo_fits_a_low_frame_limit_even_with_a_value_that_fills_it(
     memory_network, tmp_path, monkeypatch, has_admin

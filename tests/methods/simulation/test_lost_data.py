@@ -37,7 +37,7 @@ def volume_returns_among_strangers(run):
 STEPS = {fault.__name__: in_turn(fault) for fault in (LostData.wipe, LostData.lose_log, LostData.damage_meta)}
 
 
-@pytest.mark.tier("test", only=["volume"])
+@pytest.mark.tier("ci", only=["volume"])
 @pytest.mark.parametrize("steps", [*STEPS.values(), volume_returns_among_strangers], ids=[*STEPS, "volume"])
 def test_members_come_back_by_themselves(steps):
     with patch.dict(scenarios.SCRIPTS, healing=scenarios.Script(steps)):

@@ -25,7 +25,7 @@ def storm(simulation, fault, lost, target, is_flooded=False):
     return simulation.reached
 
 
-@pytest.mark.tier("test", only=["kill-leader-follower"])
+@pytest.mark.tier("ci", only=["kill-leader-follower"])
 @pytest.mark.parametrize(
     ("lost", "target"), [("leader", "follower"), ("follower", "leader"), ("follower", "follower"), ("proxy", "leader")]
 )

@@ -122,7 +122,7 @@ def test_after_slow_disks_a_hung_leader_is_replaced_as_soon_as_before():
     play(steps)
 
 
-@pytest.mark.tier("test")
+@pytest.mark.tier("ci")
 def test_a_leader_with_a_full_disk_hands_over_only_to_a_member_with_room():
     def steps(run):
         leader, (full, last) = run.leader(), followers(run)

@@ -58,7 +58,7 @@ def test_a_refused_clients_session_ends_in_time(run: Calm, place: str, obstacle:
     unserved.is_refused(run, run.holder_at(place), obstacle)
 
 
-@pytest.mark.tier("test")
+@pytest.mark.tier("ci")
 def test_refused_keep_alives_of_the_api_keep_no_session(run: Calm) -> None:
     holder, api, errors = run.holder_at("follower"), ApiHolders(run), []
     server = run.machines[holder.line.machine_number]

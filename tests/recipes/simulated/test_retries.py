@@ -23,6 +23,8 @@ from znoded.recipes.connection import per_client
 from znoded.recipes.dispatcher import Dispatcher
 from znoded.recipes.retry import Retry
 
+pytestmark = pytest.mark.tier("ci")
+
 
 @pytest.fixture
 def sent_s(sim, app):

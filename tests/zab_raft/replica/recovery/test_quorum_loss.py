@@ -21,6 +21,8 @@ from znoded.zab_raft.replica.recovery.records import Renewals
 from znoded.zab_raft.storage import checkpoint as checkpoint_module
 from znoded.zab_raft.storage import increment as increment_module
 
+pytestmark = pytest.mark.tier("ci")
+
 
 def start_alone(cell: Cell, member: TestMember) -> TestMember:
     member.start()

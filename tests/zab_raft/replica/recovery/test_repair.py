@@ -24,6 +24,8 @@ from znoded.zab_raft.storage.directory import DataDirectory
 from znoded.zab_raft.storage.files import Files
 from znoded.zab_raft.storage.segment import HEADER_BYTES
 
+pytestmark = pytest.mark.tier("ci")
+
 
 @pytest.fixture
 def cell(quick_path: Path) -> Cell:
@@ -151,7 +153,6 @@ def test_diverged_member_takes_the_state_of_the_leader(cell: Cell) -> None:
     cell.run_until(lambda: cell[2].journal.effects == cell[1].journal.effects)
 
 
-@pytest.mark.tier("ci")
 def test_leader_with_a_damaged_checkpoint_still_brings_up_its_only_follower(cell: Cell) -> None:
     cell[2].kill()
     cell.write(1, 5, 1000)

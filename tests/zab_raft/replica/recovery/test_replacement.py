@@ -17,6 +17,9 @@ from znoded.zab_raft.peers.identity import NO_CLUSTER, Identity
 from znoded.zab_raft.replica.members.replacement import ABSENT_ELECTIONS, CATCH_UP_ELECTIONS
 from znoded.zab_raft.storage.files import Files
 
+pytestmark = pytest.mark.tier("ci")
+
+
 LONG_S = 3 * ABSENT_ELECTIONS
 
 
@@ -244,7 +247,6 @@ def test_a_volume_that_is_mounted_under_a_running_member_is_noticed(cell, folder
     assert directory.has_other_files()
 
 
-@pytest.mark.tier("ci")
 @pytest.mark.parametrize("syncs", range(7))
 def test_a_crash_while_the_files_are_moved_loses_none(cell, monkeypatch, syncs):
     member, left, sync_directory = cell[3], iter(range(syncs)), Files.sync_directory
