@@ -20,13 +20,16 @@ WIPES ?= 20
 SLOW_DISKS ?= 20
 DISK_PAUSES ?= 10
 SEEDS ?= 1000
-# The campaigns (sim, replay, fencing, drill, crash) try new seeds each time.
+# The campaigns (sim, replay, fencing, drill, crash, mutate) try new seeds each time.
 FIRST_SEED ?= $(shell date +%s)
 ROUNDS ?= 100
 LOGS ?= 200
 MINUTES ?= 20
 MEMORY_MB ?= 700
 RETENTIONS ?= 700
+MUTANTS ?= 1000
+# The share of generated mutants that `make test` kills at least: see docs/internals/test-tools.md.
+KILLED_PERCENT := 60
 CONSUMERS ?= kafka hbase hadoop solr clickhouse spark bookkeeper pulsar helix zuul tooz
 # The newest Python that znoded supports, which `make replay` compares with.
 NEWEST := .cache/python-3.15
@@ -38,10 +41,11 @@ PYTEST = $(BIN)/python -m pytest $(PARALLEL) --durations=15 --durations-min=5
 # For tests that only compute.
 BY_TEST := --numprocesses=logical --dist=worksteal
 # The parts of `make full`, and the sizes at which its campaigns take at most 30 minutes each on two cores.
-PARTS := units servers crash scenarios fixed-seeds planted rare-bugs planted-migration sim replay fencing mutants model \
-	explore drill zones partitions soak endurance interop migration releases oldest bench-tests kubernetes containers rollout \
-	consumers
-FULL_SIZES := SEEDS=100 LOGS=60 ROUNDS=30 KILLS=20 PAUSES=4 CUTS=4 PROXY_FAULTS=10 WIPES=4 SLOW_DISKS=2 DISK_PAUSES=2
+PARTS := units servers crash scenarios fixed-seeds planted rare-bugs planted-migration sim replay fencing mutants mutate \
+	model explore drill zones partitions soak endurance interop migration releases oldest bench-tests kubernetes containers \
+	rollout consumers
+FULL_SIZES := SEEDS=100 LOGS=60 ROUNDS=30 KILLS=20 PAUSES=4 CUTS=4 PROXY_FAULTS=10 WIPES=4 SLOW_DISKS=2 DISK_PAUSES=2 \
+	MUTANTS=200
 # The pure packages: their own tests cover every line and branch. Measuring the others would triple the simulator's time.
 COVERED := jute tree watches
 SEARCHING := $(patsubst %,tests/methods/simulation/test_%.py,backpressure features locks planted simulation streams)
@@ -60,7 +64,7 @@ ON_WINDOWS := $(addprefix znoded/,client fencing library_core profiles recipes t
 unexport PYTHONDONTWRITEBYTECODE
 
 .DEFAULT_GOAL := help
-.PHONY: help run test quick ci-tests coverage mutate full $(PARTS) lint laptop bench helm control-plane minio newest-python seeds docs news dist hooks
+.PHONY: help run test quick ci-tests coverage full $(PARTS) lint laptop bench helm control-plane minio newest-python seeds docs news dist hooks
 
 help: ## list these targets
 	@grep -E '^[a-z-]+:.*##' Makefile | sed -E 's/:[^#]*##/\t/'
@@ -198,12 +202,12 @@ fencing: $(VENV)/installed-test ## test fencing tokens and locks under pauses, k
 	$(BIN)/python -m tests.recipes.simulated.loop_contention $(FIRST_SEED) $(SEEDS)
 	$(BIN)/python -m tests.fencing --seed $(FIRST_SEED) --rounds $(ROUNDS)
 
-mutants: $(VENV)/installed-interop $(VENV)/installed-lint ## mutation testing: remove each safety check from a copy of the source; a test must fail
+mutants: $(VENV)/installed-interop $(VENV)/installed-lint ## remove each guard of Raft, storage, sessions and access from a copy of the source; a test must fail
 	$(BIN)/python -m tests.methods.mutants
 	$(BIN)/python -m pytest --tier=$@
 
-mutate: $(VENV)/installed-lint ## list generated mistakes that `make test` misses: ARGS=znoded/api, or ARGS="--since main"; needs bubblewrap
-	$(BIN)/python -m tests.methods.mutants.generated $(ARGS)
+mutate: $(VENV)/installed-lint ## list the generated mistakes that `make test` misses, and fail if they are too many of MUTANTS=1000; ARGS=znoded/api or ARGS="--since main" only lists; needs bubblewrap
+	$(BIN)/python -m tests.methods.mutants.generated --seed $(FIRST_SEED) $(or $(ARGS),--sample $(MUTANTS) --expect $(KILLED_PERCENT))
 
 consumers: $(VENV)/installed-test ## test Kafka, HBase, Hadoop, SolrCloud, ClickHouse, Spark, BookKeeper, Pulsar, Helix, Zuul and tooz through failovers; needs Debian, Java, Maven and micromamba
 	$(BIN)/python -m pytest --capture=no --timeout=3600 $(CONSUMERS:%=tests/systems/consumers/check_%.py)

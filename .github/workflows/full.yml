@@ -18,14 +18,14 @@ jobs:
       matrix:
         part: [
           units, servers, crash, scenarios, fixed-seeds, planted, rare-bugs, planted-migration, sim, replay, fencing,
-          mutants, model, explore, drill, zones, partitions, soak, endurance, interop, migration, releases, oldest,
-          bench-tests, kubernetes, containers, rollout, consumers,
+          mutants, mutate, model, explore, drill, zones, partitions, soak, endurance, interop, migration, releases,
+          oldest, bench-tests, kubernetes, containers, rollout, consumers,
         ]
     env:
       ZNODED_REQUIRE_INTEROP: "1"
     container:
       image: debian:bookworm
-      # The partition tests make network namespaces, and some tests keep their data in /dev/shm.
+      # The partition tests and bubblewrap make namespaces, and some tests keep their data in /dev/shm.
       options: --init --privileged --shm-size=2g
     steps:
       - name: Install what the checkout and micromamba need

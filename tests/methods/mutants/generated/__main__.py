@@ -15,6 +15,7 @@ from pathlib import Path
 from tests.layout import ROOT
 from tests.methods.mutants.generated import cache
 from tests.methods.mutants.generated.expression_types import expression_types
+from tests.methods.mutants.generated.floor import floor_of
 from tests.methods.mutants.generated.operators import mutations_of
 from tests.methods.mutants.generated.reach import SOURCES, probed, reach_of
 from tests.methods.mutants.generated.sandbox import WorkerError, map_in_workers
@@ -29,6 +30,7 @@ def parse_arguments():
     add("--unreached", action="store_true", help="make no mutants; list the lines and branches that no test runs")
     add("--sample", type=int, default=100, metavar="N", help="mutants for each PATH (%(default)s)")
     add("--seed", default=str(int(time.time())), help="chooses the sample (the clock)")
+    add("--expect", type=int, default=0, metavar="PERCENT", help="fail if clearly fewer of a sample are killed")
     add("--resume", action="store_true", help="do not try a mutant again that an earlier run has killed")
     add("--tests", nargs="+", default=["tests"], metavar="PATH", help="only these folders or files of tests")
     add("--seconds", type=float, default=30, help="choose tests that take this long for a mutant (%(default)s)")
@@ -37,6 +39,8 @@ def parse_arguments():
     arguments = parser.parse_args()
     if min(arguments.sample, arguments.jobs, arguments.seconds) <= 0:
         parser.error("--sample, --seconds and --jobs must be above 0")
+    if not 0 <= arguments.expect <= 100:
+        parser.error("--expect must be from 0 to 100")
     return arguments
 
 
@@ -119,8 +123,17 @@ def report_mutants(groups, lines, trial, arguments):
                 print(describe(each, verdict), flush=True)
     finally:
         cache.save("killed", killed)
+    failures = []
     for name, (sample, total) in samples.items():
-        print(f"{name}: {sum(each.name in killed for each in sample)} of {len(sample)} killed, drawn from {total}")
+        count, floor = sum(each.name in killed for each in sample), floor_of(len(sample), arguments.expect)
+        print(
+            f"{name}: {count} of {len(sample)} killed, drawn from {total}"
+            + (f"; the floor is {floor}" if floor else "")
+        )
+        if count < floor:
+            failures.append(name)
+    if failures:
+        sys.exit(f"the tests kill clearly less than {arguments.expect}% of the mutants of {', '.join(failures)}")
 
 
 def main():

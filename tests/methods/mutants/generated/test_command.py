@@ -77,6 +77,10 @@ def test_it_lists_the_survivors_of_a_change_and_no_mutant_does_harm(tmp_path):
     (tmp_path / "tests/test_example.py").write_text(TESTS)
     assert reported_lines() == ["13", "17", "26"]
     assert (tmp_path / "pyproject.toml").exists()
+    assert reported_lines("--resume", "--expect", "50") == ["13", "17", "26"]
+    with pytest.raises(subprocess.CalledProcessError) as failed:
+        reported_lines("--resume", "--expect", "100")
+    assert "the floor is" in failed.value.output
     assert reported_lines("--unreached") == ["17"]
     commit()
     (tmp_path / "znoded/example.py").write_text(SOURCE.replace("a + 4", "a + 6"))

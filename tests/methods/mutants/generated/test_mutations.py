@@ -5,6 +5,7 @@ import ast
 import pytest
 
 from tests.methods.mutants.generated.bytecode import with_mutation, with_probes
+from tests.methods.mutants.generated.floor import floor_of
 from tests.methods.mutants.generated.operators import mutations_of
 from tests.methods.mutants.generated.reach import Reach
 from tests.methods.mutants.generated.trial import Trial, Verdict
@@ -76,3 +77,10 @@ def test_a_killer_reaches_the_line_fits_the_budget_and_passes_on_the_original(fa
     tests = {"elsewhere": (1, 3), "slow": (9, 5), "broken": (1, 5), "good": (1, 5)}
     reach = {f"tests/a.py::{name}": Reach(cost, 0, False, {FILE: [2 * line]}) for name, (cost, line) in tests.items()}
     assert Trial(reach, {FILE}, budget_s=5).run(call, MUTATIONS[5, "1", "0"]) == verdict
+
+
+@pytest.mark.parametrize(
+    ("size", "percent", "floor"), [(7, 50, 0), (8, 50, 1), (100, 50, 37), (100, 0, 0), (100, 100, 100), (0, 70, 0)]
+)
+def test_the_floor_allows_for_the_luck_of_a_sample(size, percent, floor):
+    assert floor_of(size, percent) == floor
