@@ -7,15 +7,16 @@ import sys
 
 import pytest
 
-pytestmark = pytest.mark.tier("servers")
-
+pytestmark = pytest.mark.tier("ci")
 
 WITHOUT_CTYPES = """
 import sys
 sys.modules["_ctypes"] = None
 import znoded.service
 from znoded.zab_raft.storage.checkpointer import malloc_trim
+from znoded.zab_raft.storage.mapped_pages import release_mapped_pages
 malloc_trim()
+release_mapped_pages(sys.executable)
 """
 
 

@@ -2,19 +2,20 @@
 
 from __future__ import annotations
 
-import ctypes
 import mmap
 import os
 from contextlib import suppress
 
 
 def release_mapped_pages(path: str) -> None:
-    """Release the pages of this process's read-only maps of the file `path`. Does nothing without Linux's /proc.
+    """Release the pages of this process's read-only maps of the file `path`. Does nothing without /proc or ctypes.
 
     The caller must keep the file mapped meanwhile: the same advice would erase other memory at that address.
     """
     name = os.fsencode(os.path.realpath(path))
-    with suppress(OSError):
+    with suppress(ImportError, OSError):
+        import ctypes
+
         with open("/proc/self/maps", "rb") as maps:
             lines = [line.rstrip(b"\n").split(maxsplit=5) for line in maps]
         for addresses, permissions, *rest in lines:
