@@ -31,7 +31,7 @@ from tests.support.proxy_process import ProxyProcess
 from tests.support.server_process import free_port
 from tests.support.waiting import wait_until
 from znoded.command import main
-from znoded.jute.ops import Op
+from znoded.jute.ops import CreateFlags, Op
 from znoded.tree.acl import digest_id
 
 pytestmark = pytest.mark.tier("servers")
@@ -74,8 +74,9 @@ class Site:
         self.member = stack.enter_context(cluster)[0]
         self.proxy = stack.enter_context(ProxyProcess(directory / "proxy", cluster.peer_addresses, self._toml("proxy")))
         self._wait_for_workers()
-        for path in TENANT, MARKER, PATH:
-            self._revision = self._write(Op.CREATE, create_body(path.encode(), SECRET * (path == PATH)))
+        for path in TENANT, MARKER:
+            self._write(Op.CREATE, create_body(path.encode(), b""))
+        self._revision = self._write(Op.CREATE, create_body(PATH.encode(), SECRET, CreateFlags.EPHEMERAL))  # a holder
         self._write(Op.CREATE, create_body(POLICY.rpartition(b"/")[0], b""))
         self._write(Op.CREATE, create_body(POLICY, b"{}"))
         self.set_role(LEAVER, KEEPER, PARTNER, "sasl:app")

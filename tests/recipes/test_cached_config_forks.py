@@ -62,11 +62,11 @@ if "gevent-late" in case:
     cached_config.time = types.SimpleNamespace(sleep=sleep_until_patched)
 
 def is_parked(frame):
-    "Whether its thread waits, without a timeout, for a notification that has not come."
+    "Whether its thread waits for a notification that has not come, and will not time out during the fork."
     if frame.f_code is not threading.Condition.wait.__code__:
         return False
     names = frame.f_locals
-    return names["timeout"] is None and names["waiter"] in names["self"]._waiters
+    return (names["timeout"] is None or names["timeout"] > 20) and names["waiter"] in names["self"]._waiters
 
 def fork_without_hooks():
     "Fork while no thread can be waiting for the GIL: the child's copy of the GIL would wait for that thread forever."

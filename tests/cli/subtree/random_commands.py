@@ -26,6 +26,7 @@ from znoded.cli.connection.zk_client import Connection
 from znoded.cli.subtree.access_rights import stored_acl
 from znoded.cli.subtree.acl_text import entry_text, parse_entries
 from znoded.cli.subtree.past_tree import PastTree
+from znoded.cli.subtree.tree_reader import LiveTree
 from znoded.jute.ops import CreateFlags, Op
 from znoded.jute.records import CreateRequest, CreateTtlRequest
 from znoded.recipes.connection import send_request
@@ -127,7 +128,10 @@ class Run:
 
     def read(self, path="/"):
         (value, stat), entries = self.client.get(path), self.client.get_acls(path)[0]
-        kind = next(PastTree(self.connection, self.history, None).read([path])).kind if self.history else None
+        reader = (
+            PastTree(self.connection, self.history, None) if self.history else LiveTree(self.connection, self.client)
+        )
+        kind = next(reader.read([path], full=True)).kind
         tree = {path: Node(value or b"", tuple(sorted(map(entry_text, entries))), kind, bool(stat.ephemeralOwner))}
         for name in self.client.get_children(path):
             tree |= self.read(posixpath.join(path, name))
@@ -159,7 +163,7 @@ class Run:
             with suppress(NodeExistsError, NoNodeError, NoChildrenForEphemeralsError):
                 request = create_request(self.client.chroot + path, node)
                 self.connection.result(send_request(self.client, *request, lambda _data, _at: None))
-                self.tree = self.tree | {path: node if self.history else node._replace(kind=None)}
+                self.tree = self.tree | {path: node if self.connection.is_znoded else node._replace(kind=None)}
 
     def other_writer(self, is_free, favoured=()):
         """Create, change or delete a few of the znodes that are free to it, often `favoured` ones."""
