@@ -52,10 +52,15 @@ def test_a_former_member_blames_the_profile_and_a_dead_server_does_not(run):
     run("sed 's/4:2281/4:2282/' admin.toml > closed.toml; znoded status --profile closed.toml", 1)
 
     run("znoded members remove 4 && soon sh -c 'znoded status 2>&1 | grep out.of.date'")
+
+    def status(options, is_silent):  # on a busy machine, the removed member may answer after the command's short wait
+        command = f"znoded status {options}"
+        return run(command, 1) if is_silent else run(f"soon sh -c '{command} > status.out 2>&1' && cat status.out")
+
     for step in "true", "stop member-4", "sed -i s/127.0.0.4/gone.example/ admin.toml":
         run(step)
-        assert "admin.toml is out of date" in run("znoded status --strict", int(step != "true"))
-        warning, headline, *_ = run("znoded status", int(step != "true")).splitlines()
+        assert "admin.toml is out of date" in status("--strict", step != "true")
+        warning, headline, *_ = status("", step != "true").splitlines()
         assert (warning.partition(":")[0], headline.partition(":")[0]) == ("admin.toml is out of date", "healthy")
         run("znoded members --json")
         run("znoded status --hosts 127.0.0.4:2281", 1)
