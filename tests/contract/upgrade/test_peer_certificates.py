@@ -11,7 +11,7 @@ from znoded.command import main
 pytestmark = pytest.mark.tier("releases")
 
 
-MISMATCH = "the certificate of member 3 is for billing.invalid, not for its host 127.0.0.1"
+MISMATCH = "the certificate of member 3 is for billing.invalid, not for its host"
 
 
 def cluster(home, third):
@@ -47,7 +47,7 @@ def test_a_new_cluster_refuses_until_the_certificate_is_right(tmp_path):
         members[2].stop()
         copy_to_third(tmp_path, "member-2")
         members[2].launch()
-        wait_until(lambda: f"refused: {MISMATCH}" in members[0].log_path.read_text())
+        wait_until(lambda: f"refused: {MISMATCH} 127.0.0.1" in members[0].log_path.read_text())
         assert not members[2].serves()
         copy_to_third(tmp_path, "member-1")
         members[2].wait_until_it_serves()
