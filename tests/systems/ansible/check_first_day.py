@@ -19,7 +19,8 @@ def test_the_playbook_makes_a_cluster_of_empty_machines(machines, operator):
     with operator.expecting(starts=MEMBERS):
         assert "\nhealthy" in operator.machine.run(installation(FIRST_DAY))
     operator.check_second_run()
-    operator.run(shlex.join([sys.executable, "-c", *blocks(FIRST_DAY, "4. Connect an application", "python")]))
+    for program in blocks(FIRST_DAY, "4. Connect an application", "python"):
+        operator.run(shlex.join([sys.executable, "-c", program]))
     operator.run("znoded stat /from-kazoo")
     assert machines["zk2"].run("sudo znoded status").startswith("healthy")
     restore_an_encrypted_backup(machines, operator)
