@@ -25,6 +25,8 @@ PARTS = {
     "undo": ("0.8", freeze_files.freeze_undo),
     "dump-directory": ("0.9", freeze_files.freeze_dump_directory),
     "partial-import": ("0.9", freeze_files.freeze_partial_import),
+    "recipes": ("0.11", freeze_files.freeze_recipes),
+    "tenant-dump": ("0.11", freeze_files.freeze_tenant_dump),
 }
 
 

@@ -113,6 +113,8 @@ class Writer(ExitStack):
             self._write_acls(client, root)
             self._write_ephemerals(server, client, root)
             self._write_lifetimes(client, root)
+            if self._release.since("0.11"):
+                self._write_inherited(server, client, root)
         with connected(server.address) as superuser:
             superuser.create(f"{root}/limited/one", b"12345", makepath=True)
             superuser.create(f"/zookeeper/quota{root}/limited/zookeeper_limits", b"countHardLimit=2", makepath=True)
@@ -176,6 +178,13 @@ class Writer(ExitStack):
         client.delete(client.create(f"{root}/emptied/child"))
         wait_until(lambda: not client.exists(f"{root}/emptied") and not client.exists(f"{root}/timed-out"))
 
+    def _write_inherited(self, server: ServerProcess, client, root: str) -> None:
+        """The log leaves it to the tree to choose these ACLs, and the kind of the missing parent."""
+        client.create(f"{root}/private/heir", b"inherits", [make_acl("inherit", "parent", write=True)])
+        create = {"op": "create", "key": f"{root}/service/one", "value": "", "parents": True, "parent_container": True}
+        _ask(f"{server.api_url}/v1/txn", {"then": [create]}).close()
+        self._lifetimes[f"{root}/service"] = 0
+
     def leave_delayed_lock(self, server: ServerProcess) -> None:
         with connected(server.address) as client:
             self._expire_holder(server, client, "/delayed", 60_000)
@@ -212,6 +221,8 @@ class Writer(ExitStack):
             return {}
         options = "--admin", server.admin_url, "--data-dir", server.data_dir
         changes = json.loads(self._release.znoded("history", "/", "--recursive", "--no-fold", "--json", *options))
+        for change in changes:
+            (change["author"] or {}).pop("reason_text", None)  # the words are not stored
         return {change["revision"]: change["author"] for change in changes}
 
 

@@ -12,7 +12,7 @@ from kazoo.security import make_acl
 from tests.contract.stored import machine
 from tests.contract.stored.freeze_data import PEERS, server_of
 from tests.contract.stored.release import Release, save
-from tests.contract.stored.servers import connected, znodes
+from tests.contract.stored.servers import SUPERUSER, connected, znodes
 
 HOSTS = [peer.partition(":")[0] for peer in PEERS.values()]
 VALUES = {"text": b"green", "binary": bytes(range(256)), "empty": b"", "deep/größe": "ü".encode()}
@@ -37,6 +37,23 @@ client.start(60)
 with CachedConfig(client, "/app", cache_file=sys.argv[2]) as config:
     print(json.dumps({name: value.hex() for name, value in config.value.items()}))
 client.stop()
+"""
+#: It exits without closing, so that the znodes stay.
+RECIPES = """
+import dataclasses, json, os, time
+from kazoo.client import KazooClient
+from znoded.recipes import Discovery, Registration, Shards
+client = KazooClient(sys.argv[1], timeout=3600)
+client.start(60)
+Registration(client, "/services/billing", "10.0.0.7", 8000, payload={"zone": "größe"}).start()
+Registration(client, "/services/billing", "10.0.0.8", metadata={"zone": "b"}).start()
+with Discovery(client, "/services/billing", cache_file=sys.argv[2]) as billing:
+    instances = [dataclasses.asdict(each) for each in billing.instances]
+worker = Shards(client, "/senders", sys.argv[3:], lambda shard, lease, stop: stop.wait()).start()
+while len(worker.leases) < len(sys.argv[3:]):
+    time.sleep(0.05)
+print(json.dumps({"instances": instances, "shards": sys.argv[3:]}), flush=True)
+os._exit(0)
 """
 PLAN = """
 import dataclasses, json, pathlib
@@ -74,6 +91,23 @@ def freeze_cached_config(release: Release, work: Path, out: Path) -> None:
     with server_of(release, work, {}) as server:
         _fill(server.address)
         save(out / "report.json", json.loads(release.program(CACHED_CONFIG, server.address, out / "cache")))
+
+
+def freeze_recipes(release: Release, work: Path, out: Path) -> None:
+    with server_of(release, work, {}) as server:
+        report = release.program(RECIPES, server.address, out / "cache", "eu", "us", "größe", "10")
+        server.kill()
+    save(out / "report.json", json.loads(report))
+    shutil.copytree(server.data_dir, out / "data")
+
+
+def freeze_tenant_dump(release: Release, work: Path, out: Path) -> None:
+    with server_of(release, work, {}) as server:
+        _fill(server.address)
+        options = "--hosts", server.address, "--auth", f"digest:{SUPERUSER}"
+        release.znoded("tenant", "set", "app", "--grant", "writer", "ip:192.0.2.0/24", *options)
+        release.znoded("dump", "/app", "--output", out / "dump.json", *options)
+        save(out / "report.json", _read(server.address, "/app"))
 
 
 def freeze_plan(release: Release, work: Path, out: Path) -> None:

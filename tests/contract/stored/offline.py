@@ -111,4 +111,6 @@ def _authors(tree: Tree) -> Iterator[tuple[str, dict]]:
             if author := decode_author(block.author(index)):
                 session = hex(author.session_id) if author.session_id else None
                 fields = {"session": session, "logins": author.logins, "address": author.address}
+                if author.ending:
+                    fields["reason"] = author.ending.reason.name.lower()
                 yield str(revision), {"cause": author.cause.name.lower(), **fields}

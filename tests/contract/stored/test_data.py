@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 from contextlib import closing
 from pathlib import Path
 
@@ -129,3 +130,8 @@ def test_a_dump_loads_whole(tmp_path, version, empty_server):
     with connected(empty_server.address) as client:
         assert values_and_acls(znodes(client, root)) == values_and_acls(reported)
         assert client.create(f"{root}/queue/item-", sequence=True) == f"{root}/queue/item-0000000003"
+    if since("0.11", version):
+        again = json.loads(Znoded(empty_server.address).ok("dump", root, "--auth", f"digest:{SUPERUSER}"))
+        kinds = {each["path"]: each.get("ttl_ms", 0) for each in again["znodes"] if {"ttl_ms", "container"} & {*each}}
+        lifetimes = load(files / "backup.json")["lifetimes"].items()
+        assert kinds == {path.replace("/middle", root): ms for path, ms in lifetimes if path.startswith("/middle/")}

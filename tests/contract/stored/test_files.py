@@ -18,7 +18,8 @@ from tests.cli.running import Znoded
 from tests.contract.stored import machine
 from tests.contract.stored.fixtures import load, releases, since, unpack
 from tests.contract.stored.servers import connected, server_on, values_and_acls, znodes
-from tests.support.server_process import free_port
+from tests.support.server_process import ServerProcess, free_port
+from tests.support.waiting import wait_until
 from znoded.cli.connection.options import connection_options
 from znoded.config import load_toml
 from znoded.deploy.installer.facts import Deployment
@@ -26,7 +27,8 @@ from znoded.deploy.installer.inspection import read_deployment
 from znoded.fencing import FencingGuard, StaleToken
 from znoded.migrate.in_place.work_dir import WorkDir
 from znoded.net.tls.revocation import read_lists
-from znoded.recipes import CachedConfig
+from znoded.profiles.profile import Profile
+from znoded.recipes import CachedConfig, Discovery, Shards, ShardsMismatch
 
 pytestmark = pytest.mark.tier("ci")
 
@@ -50,6 +52,45 @@ def test_a_cached_config_starts_from_its_file_in_an_outage(tmp_path, version):
         assert {name: value.hex() for name, value in config.value.items()} == load(files / "report.json")
 
 
+@pytest.mark.parametrize("version", releases("0.11"))
+def test_a_services_instances_are_found_in_its_znodes_and_in_its_file(tmp_path, version):
+    files = unpack(version, "recipes", tmp_path)
+    with server_on(files / "data", {}) as server:
+        for hosts, options in (
+            (server.address, {}),
+            (f"127.0.0.1:{free_port()}", {"cache_file": files / "cache", "timeout_s": 0}),
+        ):
+            with Discovery(hosts, "/services/billing", **options) as billing:
+                found = [dataclasses.asdict(each) for each in billing.instances]
+            assert found == load(files / "report.json")["instances"]
+
+
+def contenders(client, lock: str) -> int:
+    return len({name.partition("__lock__")[0] for name in client.get_children(lock)})
+
+
+@pytest.mark.parametrize("version", releases("0.11"))
+def test_a_worker_knows_the_stored_set_of_shards(tmp_path, version):
+    files = unpack(version, "recipes", tmp_path)
+    shards = load(files / "report.json")["shards"]
+    with server_on(files / "data", {}) as server, connected(server.address) as client:
+        with pytest.raises(ShardsMismatch, match=f"another set of {len(shards)} shards"):
+            Shards(client, "/senders", shards[1:], lambda shard, lease, stop: None).start()
+        with Shards(client, "/senders", shards, lambda shard, lease, stop: stop.wait()) as worker:
+            wait_until(lambda: sorted(contenders(client, f"/senders/shards/{each}") for each in shards) == [1, 1, 2, 2])
+            assert worker.leases == {}, "the stored worker still holds them"
+
+
+@pytest.mark.parametrize("version", releases("0.11"))
+def test_a_tenants_dump_does_not_lose_its_roles_unasked(tmp_path, version):
+    files = unpack(version, "tenant-dump", tmp_path)
+    with ServerProcess(tmp_path) as server, connected(server.address) as client:
+        znoded = Znoded(server.address)
+        assert "roles of the source's /app" in znoded.fails("load", "/app", files / "dump.json")
+        znoded.ok("load", "/app", files / "dump.json", "--widen-acls")
+        assert values_and_acls(znodes(client, "/app")) == values_and_acls(load(files / "report.json"))
+
+
 @pytest.mark.parametrize("version", releases("0.4"))
 def test_a_migrations_plan_reads_whole(tmp_path, version):
     files = unpack(version, "plan", tmp_path)
@@ -68,6 +109,8 @@ def test_bundles_and_the_profile_name_their_cluster(tmp_path, version):
     connection = command(["--profile", str(files / "cluster/admin.toml")], standalone_mode=False)
     assert connection.hosts == ",".join(f"{host}:2281" for host in report["hosts"])
     assert Path(connection.tls_cert) == files / "cluster/admin.crt"
+    if since("0.11", version):
+        assert Profile(files / "cluster/app.toml").get("api") == ",".join(f"{host}:2380" for host in report["hosts"])
 
 
 @pytest.mark.parametrize("version", releases("0.7"))
