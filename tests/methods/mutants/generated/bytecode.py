@@ -6,6 +6,7 @@ Only the bytecode on disk changes. So every process imports it, and a test that 
 import ast
 import marshal
 from importlib.util import MAGIC_NUMBER, cache_from_source
+from itertools import takewhile
 from pathlib import Path
 
 from tests.layout import ROOT
@@ -15,9 +16,11 @@ from tests.methods.mutants.generated.operators import FUNCTIONS
 PROBES_PATH = "/dev/shm/probes"
 #: Probe 2N of a file is the statement in line N. Probe 2N+1 is the `else` that an `if` in line N does not have.
 PROBES_PER_FILE = 4096
+#: Every module begins with this, since any may be a process's first: the watchdog of `znoded lock` runs alone.
 _MAP_PROBES = f"""
-with open({PROBES_PATH!r}, "r+b") as _file:
-    __import__("builtins")._probes_ = __import__("mmap").mmap(_file.fileno(), 0)
+if not hasattr(__import__("builtins"), "_probes_"):
+    with open({PROBES_PATH!r}, "r+b") as _file:
+        __import__("builtins")._probes_ = __import__("mmap").mmap(_file.fileno(), 0)
 """
 #: The header of bytecode that Python does not compare with its source (PEP 552).
 _UNCHECKED = MAGIC_NUMBER + (1).to_bytes(4, "little") + bytes(8)
@@ -37,6 +40,12 @@ def _parse_at(text, place):
     for node in ast.walk(statement):
         ast.copy_location(node, place)
     return statement
+
+
+def _must_come_first(statement):
+    """Whether a statement is a docstring or an import from `__future__`."""
+    is_docstring = isinstance(statement, ast.Expr) and isinstance(statement.value, ast.Constant)
+    return is_docstring or (isinstance(statement, ast.ImportFrom) and statement.module == "__future__")
 
 
 def with_mutation(source, mutation):
@@ -68,8 +77,7 @@ def with_probes(source, file, offset):
         return _parse_at(f"_probes_[{offset + number}] = 1", statement)
 
     def probed(statement):
-        is_docstring = isinstance(statement, ast.Expr) and isinstance(statement.value, ast.Constant)
-        return [statement] if is_docstring else [probe(statement), statement]
+        return [statement] if _must_come_first(statement) else [probe(statement), statement]
 
     for node in {node for each in ast.walk(tree) if isinstance(each, FUNCTIONS) for node in ast.walk(each)}:
         for field in ("body", "orelse", "finalbody"):
@@ -77,7 +85,6 @@ def with_probes(source, file, offset):
                 block[:] = [each for statement in block for each in probed(statement)]
         if isinstance(node, ast.If) and not node.orelse:
             node.orelse = [probe(node, is_else=True)]
-    if file == "znoded/__init__.py":
-        first_function = next(place for place, each in enumerate(tree.body) if isinstance(each, FUNCTIONS))
-        tree.body[first_function:first_function] = ast.parse(_MAP_PROBES).body  # the module may call its functions
+    start = len(list(takewhile(_must_come_first, tree.body)))
+    tree.body[start:start] = ast.parse(_MAP_PROBES).body
     return compile(tree, ROOT / file, "exec"), numbers

@@ -53,7 +53,8 @@ def test_here():
 
 
 def test_there():
-    program = "from znoded.example import *; print(checked_in_a_killed_process(10)); os.kill(os.getpid(), 9)"
+    without_the_package = "import sys; sys.path.append('znoded'); from example import *"
+    program = without_the_package + "; print(checked_in_a_killed_process(10)); os.kill(os.getpid(), 9)"
     assert subprocess.run([sys.executable, "-uc", program], capture_output=True).stdout == b"13\\n"
 """
 

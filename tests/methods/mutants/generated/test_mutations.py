@@ -28,8 +28,8 @@ TYPES = {
 MUTATIONS = {(each.line, each.before, each.after): each for each in mutations_of(FILE, SOURCE, TYPES)}
 
 
-def price_in(code, **names):
-    exec(code, names)
+def price_in(code):
+    exec(code, names := {})
     return names["price"]
 
 
@@ -55,9 +55,10 @@ def test_no_mutant_has_an_unbound_name_or_a_wrong_type():
 
 
 @pytest.mark.parametrize(("name", "missed"), [("a", {2 * 4 + 1}), ("", {2 * 5, 2 * 6})])
-def test_probes_record_statements_and_a_missing_else(name, missed):
+def test_probes_record_statements_and_a_missing_else(monkeypatch, name, missed):
     code, numbers = with_probes(SOURCE, FILE, offset=100)
-    price = price_in(code, _probes_=(probes := {}))
+    monkeypatch.setattr("builtins._probes_", probes := {}, raising=False)
+    price = price_in(code)
     assert (price(3, 2, name), price.__doc__) == (price_in(SOURCE)(3, 2, name), "A docstring.")
     assert numbers - {each - 100 for each in probes} == missed
 
