@@ -20,6 +20,7 @@ from tests.methods.simulation.disasters import Disasters
 from tests.methods.simulation.machine import Machine
 from tests.methods.simulation.reference import Step
 from znoded.common.feature_level import Level
+from znoded.member import file_membership
 from znoded.member.membership import configured_membership
 from znoded.member.operator_changes import ChangeFailed
 from znoded.tree.commands import Command
@@ -42,8 +43,8 @@ MACHINES = 5
 TIMEOUT_S = 1.0
 #: The same for a leader.
 LEADER_TIMEOUT_S = 2.5
-#: Edited files are reported and compared within this time.
-FILES_S = 1.3
+#: Edited files take effect within this time: a member compares its file, then reports it, and the leader decides.
+FILES_S = 3 * file_membership.TICK_S + 0.3
 
 #: The members in a configuration file, by number: "voter" or "learner". A standalone server's has none.
 Roles = dict[int, str]
