@@ -231,8 +231,8 @@ class SickMembers:
             client.errors.clear()
         watched_from_s = simulation.world.now_s
         simulation.let_pass(WATCH_S, until=observe)
-        if has_narrow_window(simulation.seed) and self._is_preferred_from_afar(machine, sickness):
-            # A write takes a long round trip for each client at its member.
+        if has_narrow_window(simulation.seed):
+            # A write waits for the others' turns, so two writes may outlast the watch.
             simulation.let_pass(2 * WATCH_S, until=lambda: all(each.has_written_and_read for each in clients.values()))
         routes = [self._route_of(each) for each in clients.values()]
         delayed = []
@@ -272,7 +272,9 @@ class SickMembers:
     def _turns(self, route, routes):
         """How many commits a write may take, where a narrow window admits one write at a member or two at a proxy."""
         if has_narrow_window(self._simulation.seed):
-            return sum(route[-1] in each for each in routes)
+            sharing = [each for each in routes if route[-1] in each]
+            proxies = {number for each in sharing for number in each[:-1]}  # their watch receipts take turns too
+            return len(sharing) + len(proxies)
         if len(route) > 1 and self._simulation.proxies.window_bytes == NARROW_WINDOW_BYTES:
             return max(1, sum(route[-2] in each for each in routes) / 2)
         return 1
