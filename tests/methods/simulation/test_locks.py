@@ -41,11 +41,10 @@ def test_the_guard_accepts_no_token_out_of_order(seed: int) -> None:
 def test_the_guard_rejects_tokens_where_plain_locks_lose_writes() -> None:
     reached = sum(map(reached_by, range(SEEDS)), Counter())
     # Plain locks lose in about one run of twelve.
-    if rare := {"lost by plain locks", "rejected"} - (+reached).keys():
+    if rare := {"lost by plain locks", "rejected", "paused beyond a timeout"} - (+reached).keys():
         missing = unreached("plain-locks-lose", rare, reached_by, range(SEEDS, SEEDS + 100))
         assert not missing, "the test would not see what fencing prevents"
     assert reached["accepted"] > reached["rejected"]
-    assert reached["paused beyond a timeout"]
 
 
 @pytest.mark.parametrize("seed", FAILED_SEEDS)
