@@ -250,7 +250,8 @@ def facts(rows):
     return [tuple(map(row.get, keys)) for row in rows]
 
 
-@pytest.mark.tier("ci")
+@pytest.mark.tier("units")
+@pytest.mark.tier("ci", only=["0", "1", "2"])
 @pytest.mark.parametrize("seed", range(12))
 def test_the_rows_are_those_of_a_model(tree, seed):
     model = Model(tree, seed)

@@ -52,9 +52,12 @@ def execute(program: Path, variables: dict[str, str], home: Path) -> tuple[int, 
     "servers",
     only=[
         "client_stays_at_a_starved_member",
+        "command_init_offline_keys",
         "command_replace_after_the_start",
         "command_undo_from_a_log",
         "import_a_lone_snapshot",
+        "reader_waits_through_growth",
+        "restore_within_the_data_volume",
         "serve_audit_to_a_slow_reader",
     ],
 )

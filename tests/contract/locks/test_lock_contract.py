@@ -32,7 +32,7 @@ def driver(parts, tmp_path_factory):  # noqa: F811
 
 
 @pytest.mark.tier("servers")
-@pytest.mark.tier("ci", only=["changed ACL: refusals", "failover: steps", "planned restart: clients"])
+@pytest.mark.tier("ci", only=["changed ACL: refusals", "failover: steps"])
 @pytest.mark.parametrize("scene", scenes(PYTHON))
 def test_python(scene, tmp_path):
     play(scene, {library: library for library in PYTHON}, tmp_path)

@@ -35,6 +35,7 @@ def test_requests_keep_to_their_budgets(tmp_path, size):
     check(measure_all(tmp_path, size))
 
 
+@pytest.mark.tier("servers")
 def test_a_quiet_cluster_keeps_to_its_budgets(tmp_path):
     check(measure_quiet(tmp_path))
 

@@ -172,7 +172,6 @@ def test_sizes_are_measured_on_demand_and_leave_out_what_is_denied(page, expect,
     expect(names).to_have_text(["inner"])
 
 
-@pytest.mark.tier("ci")
 def test_a_subtrees_changes_name_their_authors_to_operators_and_the_command_that_undoes_them(
     page, expect, server, client
 ):
@@ -237,7 +236,6 @@ def test_the_load_names_busy_paths_and_clients_to_those_who_may_see_them(page, e
         thread.join()
 
 
-@pytest.mark.tier("ci")
 def test_locks_show_holders_tokens_and_queues(page, expect, server, client):
     kazoo = client.Lock("/locks/mixed", MARKUP)
     assert kazoo.acquire()
@@ -438,7 +436,6 @@ def test_a_narrow_dark_screen_does_not_scroll_sideways(page, expect, server, cli
     expect(page.locator("body")).to_have_css("background-color", "rgb(245, 246, 249)")
 
 
-@pytest.mark.tier("ci")
 def test_a_follower_shows_a_failover_a_lost_quorum_and_its_own_restart(page, expect, tmp_path):
     with CellProcesses(tmp_path, lambda _number: "") as cell:
         old = cell.leader()
@@ -539,7 +536,6 @@ def test_a_tenant_shows_its_usage_to_those_with_a_role(page, expect, start_serve
         expect(page.locator("main table")).to_contain_text(text)
 
 
-@pytest.mark.tier("ci")
 def test_the_page_works_behind_the_login_of_the_browser(browser, expect, tmp_path):
     toml = '[admin]\nrequire = ["sasl", "token"]\n[auth.sasl_users]\nops = "secret"\n'
     with ServerProcess(tmp_path, toml) as server:
@@ -612,7 +608,6 @@ def test_hostile_text_is_created_and_a_delete_checks_the_version(page, expect, e
     assert other.get_children("/made") == []
 
 
-@pytest.mark.tier("ci")
 def test_the_text_survives_refreshes_and_each_kind_of_conflict(page, expect, editable, other):
     def conflicts(what):
         press(page, "Review", "Save")
@@ -636,7 +631,6 @@ def test_the_text_survives_refreshes_and_each_kind_of_conflict(page, expect, edi
     assert other.get("/contested")[0] == b"mine"
 
 
-@pytest.mark.tier("ci")
 def test_a_refused_write_succeeds_after_a_sign_in_and_sessions_show_logins(page, expect, editable, other):
     other.add_auth("digest", "<b>ann:pw")
     other.add_auth("digest", "only-a-secret")

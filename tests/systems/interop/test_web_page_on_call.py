@@ -160,7 +160,6 @@ def test_the_end_of_a_session_has_the_servers_words_and_links_to_the_session(pag
 # ---- the editor
 
 
-@pytest.mark.tier("ci")
 def test_the_review_of_an_unchanged_text_shows_what_others_did(page, expect, server, client):
     path, editor = client.create("/unchanged", b"mine"), page.locator(".editor")
     page.goto(url(server, f"tree{path}"))
@@ -283,7 +282,6 @@ def expect_signed_out(page, expect) -> None:
     expect(page.locator("body")).not_to_contain_text(re.compile("has not answered|Sign out|--"))
 
 
-@pytest.mark.tier("ci")
 def test_a_changed_token_asks_for_a_new_sign_in_and_nothing_is_written_without(page, expect, server, client):
     path = client.create("/token", b"old")
     page.goto(url(server, f"tree{path}"))
