@@ -72,11 +72,45 @@ def test_protocols_then_clients_then_connections_get_equal_shares_in_their_order
 
 @pytest.mark.parametrize(("debt", "paid"), [(0, 16), (32, 8), (96, 2)])
 def test_each_bucketful_of_debt_halves_the_speed_of_the_queue(bucket, debt, paid):
-    bucket.level -= debt
+    for sender in range(4):
+        bucket.charge(sender, debt // 4)
     claim = bucket.claim(ANN, 100)
     assert (claim.is_granted, bucket.level) == (False, -debt)
     add(bucket, 16)
     assert (claim.paid, claim.count, bucket.level) == (paid, 100 - paid, 16 - debt - paid)
+
+
+@pytest.mark.parametrize(("senders", "paid"), [([], 32), ([7] * 9, 16), ([1, 2, 3], 8), ([1, 2, *[3] * 256], 16)])
+def test_no_debt_leaves_less_than_half_a_share_among_those_that_reported_lately(bucket, senders, paid):
+    bucket.level = -1e6
+    for sender in senders:
+        bucket.charge(sender, 1)
+    claim = bucket.claim(ANN, 100)
+    for _ in range(64):
+        add(bucket, 1)
+    assert claim.paid == paid
+
+
+@pytest.mark.tier("ci", only=["*-1-20"])
+@pytest.mark.parametrize(("rate", "servers"), [(1, 20), (4, 2), (50, 5), (5000, 3)])
+@pytest.mark.parametrize(("clock", "loss"), [(1, 0), (0.8, 0), (1, 0.3)])
+def test_busy_servers_keep_the_rate_and_starve_none_whose_debt_grows(rate, servers, clock, loss):
+    """The first server's clock may be slow, and its reports may get lost."""
+    buckets, chance, seconds = [Bucket(rate) for _ in range(servers)], random.Random(1), 2 * servers + 60
+    for each in buckets:
+        each.claim(ANN, 1 << 40)
+    for step in range(20 * seconds):
+        if step == 10 * seconds:
+            before = [each.served for each in buckets]
+        for sender, each in enumerate(buckets):
+            each.refill(0.1 if sender else 0.1 * clock)
+            count, each.reported = each.served - each.reported, each.served
+            if count and (sender or chance.random() >= loss):
+                for other in set(buckets) - {each}:
+                    other.charge(sender, count)
+    served = [each.served - earlier for each, earlier in zip(buckets, before, strict=True)]
+    assert sum(served) == pytest.approx(rate * seconds, rel=0.1, abs=servers)
+    assert min(served) >= int(rate * seconds / servers * (0.9 if clock == 1 and not loss else clock * 0.49))
 
 
 def test_a_queue_in_debt_saves_up_parts_of_a_token_only_while_it_waits(bucket):

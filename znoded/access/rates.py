@@ -4,16 +4,21 @@ Each member refills its own bucket at the full rate, and deducts both its own us
 report, so a bucket can go negative (into debt). A member that stopped serving while in debt would leave the whole rate
 to the others. Instead, it slows down: to half speed when it owes one full bucket, to a quarter when it owes two, and so
 on. The debt then settles at the level where all members together serve the configured rate.
+
+The members' debts drift apart, since clocks differ and reports get lost. So no debt slows a member to less than half of
+an equal share. Together those halves stay below the rate, so the debts still control the total.
 """
 
 from __future__ import annotations
 
-from collections import OrderedDict
+from collections import OrderedDict, deque
 from collections.abc import Callable, Hashable
 from dataclasses import dataclass, field
 
 #: A bucket's capacity, in seconds of its rate. It always holds at least one token.
 BURST_S = 0.5
+#: The senders of this many latest reports count as sharing the rate.
+RECENT_REPORTS = 256
 
 #: A request's fair-queueing key, from the widest group to the narrowest: (protocol, client, connection).
 Flow = tuple[Hashable, ...]
@@ -60,7 +65,7 @@ class Bucket:
     exceeded the rate. The counters `served` and `throttled` cover this member only.
     """
 
-    __slots__ = ("_credit", "_overdrafts", "_queue", "level", "rate", "reported", "served", "throttled")
+    __slots__ = ("_credit", "_overdrafts", "_queue", "_senders", "level", "rate", "reported", "served", "throttled")
 
     def __init__(self, rate: float) -> None:
         self.rate = rate
@@ -71,6 +76,7 @@ class Bucket:
         self._credit = 0.0
         #: One claim per protocol is granted at its first token, and stays queued until it has paid the rest.
         self._overdrafts: dict[Hashable, Claim] = {}
+        self._senders: deque[int] = deque(maxlen=RECENT_REPORTS)
 
     @property
     def capacity(self) -> float:
@@ -96,6 +102,11 @@ class Bucket:
         self.level -= count
         self.served += count
 
+    def charge(self, sender: int, count: int) -> None:
+        """Deduct `count` tokens that another member has reported as used."""
+        self.level -= count
+        self._senders.append(sender)
+
     def claim(self, flow: Flow, count: int) -> Claim:
         """Ask for `count` tokens for a request of the connection `flow`. The request is queued if it has to wait."""
         if self.level >= count:
@@ -114,7 +125,7 @@ class Bucket:
 
     def refill(self, elapsed_s: float) -> None:
         """Add the tokens earned in `elapsed_s`, and distribute them among the requests that are waiting."""
-        added, speed = elapsed_s * self.rate, 2 ** min(0, self.level / self.capacity)
+        added, speed = elapsed_s * self.rate, self._speed() if self._queue.count else 0.0
         self.level = min(self.capacity, self.level + added)
         credit = min(self.capacity, max(self.level, self._credit + added * speed)) if self._queue.count else 0.0
         self._credit = credit % 1
@@ -123,6 +134,11 @@ class Bucket:
     def lift(self) -> None:
         """Let all waiting requests proceed, because the rate limit has been removed."""
         self._spend(self._queue.count)
+
+    def _speed(self) -> float:
+        """Return the share of the rate that the queue may spend at the present debt."""
+        equal_share = 1 / (1 + len(set(self._senders)))
+        return max(0.5 ** max(0.0, -self.level / self.capacity), equal_share / 2)
 
     def _spend(self, count: int) -> None:
         self.take(max(0, min(count, self._queue.count)))

@@ -257,7 +257,7 @@ class Tenancy(TreeObserver):
                     continue
                 for bucket, count in ((usage.reads, reads), (usage.writes, writes)):
                     if bucket is not None and count:
-                        bucket.level -= count
+                        bucket.charge(sender, count)
                         self.activate(usage)
 
 
