@@ -29,7 +29,7 @@ MEMORY_MB ?= 700
 RETENTIONS ?= 700
 MUTANTS ?= 1000
 # The share of generated mutants that `make test` kills at least: see docs/internals/test-tools.md.
-KILLED_PERCENT := 60
+KILLED_PERCENT := 65
 CONSUMERS ?= kafka hbase hadoop solr clickhouse spark bookkeeper pulsar helix zuul tooz
 # The newest Python that znoded supports, which `make replay` compares with.
 NEWEST := .cache/python-3.15
