@@ -182,10 +182,11 @@ def test_the_history_serves_for_an_undo_unless_a_deleted_acl_is_hidden(scene):
     assert scene.state()["/a/deep/2"] == ("", "all:r ann")
 
 
-def test_the_largest_write_must_fit_into_a_request(scene):
+@pytest.mark.parametrize("letter", "az")  # first or last in the plan
+def test_the_largest_write_must_fit_into_a_request(scene, letter):
     scene.server.before(Op.EXISTS, BadArgumentsError, containing="\0" * 1300, times=ALWAYS)
-    long = "/" + "n" * 700
-    file = dump({"/null": {"value": None}, "/value": "v" * 900, long: "v" * 700, "/" + "p" * 900: ""})
+    long = "/" + letter * 700
+    file = dump({"/null": {"value": None}, "/value": "v" * 1100, long: "v" * 700, "/" + "p" * 900: ""})
     ((path, size),) = map(str.split, scene.refusal("apply", "/", "-", stdin=file))
     assert (path, 1400 < int(size) < 1500) == (long, True)
 

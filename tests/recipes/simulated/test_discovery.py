@@ -74,6 +74,18 @@ def test_a_restarted_instance_replaces_its_entry_and_the_old_one_leaves_it_alone
     assert seen == [[], ["old"], ["new"]]
 
 
+def test_an_instance_that_is_replaced_during_its_start_leaves_its_successor_alone(sim, app, client, other, exits):
+    other.ensure_path(PATH)
+    old = Registration(client, PATH, "h", 1, payload="old")
+    exits.callback(old.close)
+    app.spawn(old.start)
+    app.run_to_reply(Op.CREATE)
+    new = exits.enter_context(Registration(other, PATH, "h", 1, payload="new"))
+    app.mend()
+    sim.sleep(3)
+    assert (old.is_registered, new.is_registered) == (False, True)
+
+
 def test_a_replaced_instance_returns_when_the_other_leaves(sim, found, register):
     old, new = register("a", "old"), register("a", "new")
     new.close()
