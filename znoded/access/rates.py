@@ -137,8 +137,9 @@ class Bucket:
 
     def _speed(self) -> float:
         """Return the share of the rate that the queue may spend at the present debt."""
+        slowed: float = 0.5 ** max(0.0, -self.level / self.capacity)
         equal_share = 1 / (1 + len(set(self._senders)))
-        return max(0.5 ** max(0.0, -self.level / self.capacity), equal_share / 2)
+        return max(slowed, equal_share / 2)
 
     def _spend(self, count: int) -> None:
         self.take(max(0, min(count, self._queue.count)))
