@@ -32,7 +32,7 @@ COMMITS = {
     "0.8": "caddf532ee13",
     "0.9": "50ac0794061e",
     "0.10": "f8ca1f6c86fd",
-    "0.11": "714fc3210a59",
+    "0.11": "8006acc67c70",
 }
 #: The only release that this version runs beside, and can be rolled back to.
 LAST = "0.10"
